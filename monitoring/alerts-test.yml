@@ -5,6 +5,18 @@ evaluation_interval: 30s
 tests:
   - interval: 30s
     input_series:
+      - { series: 'dwcp_vms_waiting{job="dwcp",instance="a"}', values: '0 2x20' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: DwcpVmsWaiting }
+      - eval_time: 6m
+        alertname: DwcpVmsWaiting
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: 2 VMs should run, and do not.
+              description: 'Run "dwcp vm list --all" on any host: it says what each waits for.'
+  - interval: 30s
+    input_series:
       - { series: 'dwcp_group_has_leader{job="dwcp",instance="a"}', values: '1 0x20' }
       - { series: 'dwcp_group_has_leader{job="dwcp",instance="b"}', values: '1 0x20' }
     alert_rule_test:

@@ -10,6 +10,13 @@ groups:
         annotations:
           summary: No host knows a leader, so no VM can start or migrate. Running VMs keep running.
           description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No quorum" in docs/how-to/recovery.md.'
+      - alert: DwcpVmsWaiting
+        expr: max(dwcp_vms_waiting{job="dwcp"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $value }} VMs should run, and do not.'
+          description: 'Run "dwcp vm list --all" on any host: it says what each waits for.'
       - alert: DwcpTwoLeaders
         expr: sum(dwcp_group_is_leader{job="dwcp"}) > 1
         for: 1m

@@ -28,7 +28,7 @@ import type { Maintenance, Placement } from './ports/placement.ts';
 import type { ClusterRecovery } from './ports/recovery.ts';
 import type { Flags } from './ports/rollout.ts';
 import type { HostPort } from './ports/transport.ts';
-import type { Vms } from './ports/vms.ts';
+import type { Vms, WaitingVm } from './ports/vms.ts';
 import type { CallOptions } from './util/open-calls.ts';
 
 export type * from './api/actors.ts';
@@ -99,8 +99,10 @@ export interface DwcpNode extends AsyncDisposable {
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
   /** Warnings for the operator: certificates and revocation lists that expire within 30 days. */
   warnings(): readonly string[];
-  /** What this host lacks for running its VMs: libvirt's hook, or a mount that an autostart waits for. */
+  /** What this host lacks for running its VMs: libvirt's hook, a mount, or control of a VM's process. */
   hostProblems?(): readonly string[];
+  /** The cluster's VMs that should run and do not, by name. */
+  waitingVms?(): readonly WaitingVm[];
   /** When this host's certificate, the CA's certificate and the CRL expire. */
   expiries(): readonly Expiry[];
   /** The content cache's counters. Null without a cache. */

@@ -126,6 +126,7 @@ export type {
   VmPlace,
   VmSpec,
   Vms,
+  WaitingVm,
 } from './ports/vms.ts';
 export { DwcpError, type DwcpErrorOptions, type ErrorCode } from './util/errors.ts';
 export type { CallOptions } from './util/open-calls.ts';

@@ -1,6 +1,8 @@
 /** What is wrong with the cluster as this host sees it, for `status`, `/ready`, the web UI and the log. */
+
 import type { Logger } from 'pino';
 import type { DwcpNode, GroupMember } from '../api.ts';
+import type { WaitingVm } from '../ports/vms.ts';
 
 export interface Health {
   /** Without a quorum no VM starts, stops or migrates. Running VMs keep running. */
@@ -15,6 +17,7 @@ export interface Health {
 
 /** An election takes a few seconds at most, and is not worth a warning. */
 const LEADERLESS_MS = 5_000;
+const WAITING_SHOWN = 20;
 
 export function healthOf(node: DwcpNode): Health {
   const { leader, problem, voters, cluster } = node.group();
@@ -31,6 +34,7 @@ export function healthOf(node: DwcpNode): Health {
       ...(refusal === null ? [] : [refusal]),
       ...hostProblems,
       ...members.flatMap(problemOf),
+      ...describeWaiting(node.waitingVms?.() ?? []),
       ...undecided.map(
         ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,
       ),
@@ -49,6 +53,14 @@ const TWO_VOTERS =
 
 function noQuorum(cause: string | null): string {
   return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back or, if they are lost for ever, see: dwcp group recover --help`;
+}
+
+function describeWaiting(waiting: readonly WaitingVm[]): readonly string[] {
+  const shown = waiting
+    .slice(0, WAITING_SHOWN)
+    .map(({ vm, waitsFor }) => `${vm} should run, and does not: ${waitsFor}`);
+  const more = waiting.length - shown.length;
+  return more === 0 ? shown : [...shown, `${more} more VMs should run; see: dwcp vm list --all`];
 }
 
 function problemOf({ host, health, connected, vms, isDrained }: GroupMember): readonly string[] {

@@ -19,6 +19,8 @@ export interface ClusterVm {
   readonly autostart: boolean;
   /** The VM was restored or recovered, and starts only after `dwcp vm confirm`. */
   readonly isUnconfirmed: boolean;
+  /** Present if the VM should run, and does not. */
+  readonly waitsFor?: string;
 }
 
 /** What the hosts said that they run, and the definitions. A host that gave no answer is absent. */
@@ -67,6 +69,7 @@ export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm
     if (owner.movingTo !== null && guest?.state !== 'outcomeUnknown') return 'migrating';
     return guest?.state ?? (reported.has(owner.owner) ? 'stopped' : 'unknown');
   };
+  const waiting = new Map(node.waitingVms?.().map(({ vm, waitsFor }) => [vm, { waitsFor }]));
   const names = new Set([...owners.keys(), ...defined.keys(), ...here.keys()]);
   return [...names].sort().map((name) => {
     const owner = owners.get(name);
@@ -83,6 +86,7 @@ export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm
       isDefined: definition !== undefined,
       autostart: definition?.autostart === true,
       isUnconfirmed: definition?.isUnconfirmed === true,
+      ...waiting.get(name),
     };
   });
 }

@@ -62,6 +62,13 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
       }
     },
   );
+  gauge(
+    registry,
+    'dwcp_vms_waiting',
+    'VMs of the cluster that should run and do not.',
+    [],
+    (series) => series.set(node.waitingVms?.().length ?? 0),
+  );
   const perGuest = (name: string, help: string, value: (guest: Guest) => number | null) =>
     gauge(registry, name, help, ['guest'], (series) => {
       for (const guest of node.guests()) {

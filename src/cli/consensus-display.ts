@@ -30,7 +30,7 @@ export function describeCluster(cluster: ClusterView | undefined): readonly stri
   const missing =
     upgradeWaitsFor.length === 0
       ? 'cluster identity not known yet'
-      : `cluster without an identity: the upgrade to data format 3 waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise upgrade each of these hosts to this release, or remove it`;
+      : `cluster ${identity ?? 'without an identity'}: the upgrade to data format ${identity === null ? 3 : 4} waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise upgrade each of these hosts to this release, or remove it`;
   return [
     identity === null ? missing : `cluster ${identity}`,
     ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),

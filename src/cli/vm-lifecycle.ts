@@ -46,11 +46,11 @@ export async function listAll(options: ConnectionOptions): Promise<void> {
       autostart ? 'yes' : '-',
     ],
   );
-  printResult(
-    options,
-    vms,
-    formatTable(['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART'], rows),
+  const table = formatTable(['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART'], rows);
+  const waiting = vms.flatMap(({ name, waitsFor }) =>
+    waitsFor === undefined ? [] : `${name} should run: ${waitsFor}`,
   );
+  printResult(options, vms, [table, ...waiting].join('\n'));
 }
 
 function addDefineCommand(parent: Command): void {
@@ -73,7 +73,10 @@ function addDefineCommand(parent: Command): void {
       '--disks-are-current',
       'boot from these disks even if the cluster knows of newer copies',
     )
-    .option('--autostart', 'start the VM again after its host reboots, until "vm stop"')
+    .option(
+      '--autostart',
+      'start the VM again after a crash or its host\'s reboot, until "vm stop"',
+    )
     .addOption(memoryGuest.conflicts(['sharedDisk', 'localDisk', 'disksAreCurrent']))
     .option('--dirty-rate <rate>', 'rate at which the test VM writes memory');
   addConnectionOptions(command).action(

@@ -66,3 +66,20 @@ export interface MigrationRequestOptions extends DiskCopyOptions {
    */
   readonly mayGoDirect?: () => boolean;
 }
+
+/** What a VM requires of a host. Used to choose the hosts that it may migrate to. */
+export interface GuestNeeds {
+  /** The CPU features that the VM uses. Null while unknown. */
+  readonly cpu: CpuNeeds | null;
+  /** The hypervisor's message about why it cannot migrate the VM at all. Null when it can. */
+  readonly blocker: string | null;
+}
+
+export interface CpuNeeds {
+  /**
+   * The key of the host's feature list to compare with: `kvm` or `tcg`, plus ` host` for `-cpu
+   * host`.
+   */
+  readonly kind: string;
+  readonly features: readonly string[];
+}

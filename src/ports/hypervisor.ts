@@ -19,6 +19,7 @@ import type { Completion, DwcpError } from '../util/errors.ts';
 import type {
   DiskDescription,
   GuestDescription,
+  GuestNeeds,
   MigrationRequestOptions,
 } from './guest-description.ts';
 import type { GuestKind, ProcessKind } from './guest-kinds.ts';
@@ -98,6 +99,8 @@ export interface Guest extends Partial<PostcopyGuest> {
   describe?(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void;
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
+  /** After the exit. Null if that cannot be told; absent for kinds of VM that never shut down. */
+  hasCrashed?(done: Completion<boolean | null>): void;
   state(done: Completion<GuestState>): void;
   /** The writable disk images that the VM has open now. Absent for kinds of VM without disks. */
   images?(done: Completion<readonly OpenImage[]>): void;
@@ -132,23 +135,6 @@ export interface Guest extends Partial<PostcopyGuest> {
    * cannot exist without an agent.
    */
   release?(done: Completion<void>): void;
-}
-
-/** What a VM requires of a host. Used to choose the hosts that it may migrate to. */
-export interface GuestNeeds {
-  /** The CPU features that the VM uses. Null while unknown. */
-  readonly cpu: CpuNeeds | null;
-  /** The hypervisor's message about why it cannot migrate the VM at all. Null when it can. */
-  readonly blocker: string | null;
-}
-
-export interface CpuNeeds {
-  /**
-   * The key of the host's feature list to compare with: `kvm` or `tcg`, plus ` host` for `-cpu
-   * host`.
-   */
-  readonly kind: string;
-  readonly features: readonly string[];
 }
 
 /** The host's settings for opening a guest. */

@@ -36,7 +36,7 @@ export interface Vms {
 
 /** The options of {@link Vms.define}. */
 export interface DefineOptions {
-  /** Starts the VM again on its host after that host has rebooted, until the VM is stopped. */
+  /** Starts the VM again on its host after a reboot or a crash, until the VM is stopped. */
   readonly autostart?: boolean;
 }
 
@@ -93,6 +93,13 @@ export interface DefinedVm {
   readonly autostart?: boolean;
 }
 
+/** A defined VM that should run, and does not. */
+export interface WaitingVm {
+  readonly vm: string;
+  /** Why it is off, and what follows. */
+  readonly waitsFor: string;
+}
+
 /** How this host makes sure that a dead host is off, before this host restarts a VM of that host. */
 export interface Fencing {
   /**
@@ -125,7 +132,7 @@ export interface Template {
 
 /** The host services that starting a VM and failover need. */
 export interface VmPorts {
-  /** Differs after each boot of this host. Without it, no VM is started again by autostart. */
+  /** Differs after each boot of this host. Without it, no VM is restarted. */
   readonly bootId?: string | undefined;
   /** Absent if a path always means the same volume. */
   readonly volumes?: VolumeHost;

@@ -33,6 +33,7 @@ export class SimDomain {
   readonly #daemon: SimLibvirtd;
   /** The calls that wait for QEMU's monitor. */
   readonly #asking = new Set<Completion<never>>();
+  #lastExit: Pick<DomainState, 'hasCrashed'> = {};
   #waiting: (() => void)[] = [];
 
   constructor(daemon: SimLibvirtd, id: DomainId) {
@@ -42,7 +43,7 @@ export class SimDomain {
 
   get state(): DomainState {
     const { qemu, job } = this;
-    if (qemu === null) return { state: 'off', pausedBy: null };
+    if (qemu === null) return { state: 'off', pausedBy: null, ...this.#lastExit };
     if (qemu.runs) return { state: 'running', pausedBy: null };
     const isSwitched = qemu.runState === 'finish-migrate' || qemu.runState === 'postmigrate';
     const isOwn =
@@ -109,6 +110,7 @@ export class SimDomain {
   }
 
   exited(): void {
+    this.#lastExit = { hasCrashed: !this.isAskedToEnd && !this.qemu?.hasShutDown };
     this.qemu = null;
     this.job = null;
     this.isAskedToEnd = false;

@@ -25,6 +25,7 @@ export class SimQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
   readonly qemu: SimQemu;
   readonly storage: ProcessStorage;
+  hasHeardAll = false;
   readonly #guests: HostGuests;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
@@ -131,6 +132,7 @@ export class SimQemuProcess implements QemuProcess {
       },
       onLost: (wasOpen) => {
         this.#connection = null;
+        this.hasHeardAll ||= wasOpen;
         if (wasOpen) this.#guests.later(EXIT_SEEN_US, () => this.exitError());
       },
     });

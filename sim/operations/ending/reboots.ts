@@ -37,7 +37,8 @@ export function* shutdownDrill(op: Operator): Script {
     world.sometimes('a VM failed over after its host had shut down');
   }
   op.site.machine(host).hurry();
-  if (features.has('maintenance') && vm.name === 'web')
+  const hasAutostart = features.has('maintenance') && vm.name === 'web';
+  if (hasAutostart || (features.has('fencing') && canFailOver))
     yield* demand(op, 'autostart', 60, runsAgain);
   const isClosed = (at: SimHost): boolean => op.members(at).some(({ record }) => record?.shutdown);
   const isOver = holds(op, () => (op.agents.some(isClosed) ? 'an announcement remains' : null));

@@ -21,6 +21,7 @@ import { drill } from './drills.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { mishap } from './mishaps.ts';
 import { shutdownDrill } from './reboots.ts';
+import { awaitRestarts, endDrill } from './restarts.ts';
 
 export interface FinalChecks {
   readonly custody: Custody;
@@ -46,6 +47,7 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     yield* op.sleep(0);
     return custody.unattended();
   });
+  yield* awaitRestarts(op);
   yield* demand(op, 'way-out', 90, () => startAll(op, custody));
   yield* demand(
     op,
@@ -61,6 +63,10 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
       60,
       holds(op, () => libvirtLeftover(site)),
     );
+  if (site.features.has('restarts')) {
+    yield* endDrill(op);
+    yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  }
   if (site.features.has('reboots')) {
     yield* shutdownDrill(op);
     yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));

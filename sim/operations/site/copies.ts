@@ -17,6 +17,7 @@ export class Copies {
   living: readonly Copy[] = [];
   readonly #agents: SimAgents;
   readonly #journal: Journal;
+  readonly #kills = new Map<string, number>();
   #nextInstance = 1;
 
   constructor(agents: SimAgents, journal: Journal) {
@@ -35,8 +36,15 @@ export class Copies {
       const history = this.#agents.log.vm(copy.process.vm);
       copy.isKilledFromOutside ||= history.lostBecause !== null;
       history.lostBecause = null;
+      if (copy.isKilledFromOutside)
+        this.#kills.set(copy.process.vm, this.killsOf(copy.process.vm) + 1);
       this.#journal.note('copyEnded', copy.process.simHost, { copy });
     }
+  }
+
+  /** How many processes of the VM were killed from outside. */
+  killsOf(vm: string): number {
+    return this.#kills.get(vm) ?? 0;
   }
 
   of(vm: string): readonly Copy[] {

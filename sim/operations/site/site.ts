@@ -147,7 +147,7 @@ export class Site {
 
   #vmPorts(host: SimHost): VmPorts {
     return {
-      bootId: this.features.has('maintenance') ? `${this.machine(host).powerLosses}` : undefined,
+      bootId: `${this.machine(host).powerLosses}`,
       check: () => null,
       ...(this.features.has('reboots') && {
         checkMounts: (_vm, _spec, _templates, done) => this.#checkMounts(host, done),

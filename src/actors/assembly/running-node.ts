@@ -36,8 +36,10 @@ import type { Random } from '../../ports/random.ts';
 import type { ClusterRecovery } from '../../ports/recovery.ts';
 import type { Flags } from '../../ports/rollout.ts';
 import type { BulkTransport, HostPort } from '../../ports/transport.ts';
+import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { VmOwnership } from '../../protocols/ownership/types.ts';
+import { waitingVms } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { type CallOptions, OpenCalls } from '../../util/open-calls.ts';
@@ -207,18 +209,24 @@ export class RunningNode implements DwcpNode {
   }
 
   warnings(): readonly string[] {
-    const waiting = [...this.#node.view.autostartObstacles].map(
-      ([vm, { message }]) => `the autostart of ${vm} is waiting: ${message}`,
-    );
-    return [...this.#parts.identity.warnings(), ...waiting];
+    return this.#parts.identity.warnings();
+  }
+
+  waitingVms(): readonly WaitingVm[] {
+    const { vms, view, log } = this.#node;
+    return log.hasCaughtUp ? waitingVms(vms.known, view.restartObstacles) : [];
   }
 
   hostProblems(): readonly string[] {
-    const unmounted = [...this.#node.view.autostartObstacles.values()].filter(
+    const unmounted = [...this.#node.view.restartObstacles.values()].filter(
       ({ code }) => code === 'ERR_DWCP_NOT_MOUNTED',
     );
     const problems = [this.#node.commands.hookProblem() ?? [], unmounted].flat();
-    return problems.map(({ message, hint }) => `${message}. ${hint}`);
+    const unknown = [...this.#node.view.silent].map(
+      ([vm, pid]) =>
+        `${vm} (pid ${pid}) may be running, but cannot be controlled; see the agent's log`,
+    );
+    return [...problems.map(({ message, hint }) => `${message}. ${hint}`), ...unknown];
   }
 
   expiries(): readonly Expiry[] {

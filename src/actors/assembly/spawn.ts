@@ -29,7 +29,7 @@ import { membershipProtocol } from '../membership/membership.ts';
 import { PeerBook, readPeers } from '../membership/peers.ts';
 import { Reach } from '../membership/reach.ts';
 import { Residence } from '../membership/residence.ts';
-import { LostVms } from '../node/custody/lost-vms.ts';
+import { EndReports } from '../node/custody/end-reports.ts';
 import { OffNotes } from '../node/custody/off-notes.ts';
 import type { CpuBudget } from '../node/governor.ts';
 import { type NodeMessage, nodeActor } from '../node/node.ts';
@@ -39,7 +39,7 @@ import { upgrade } from '../node/upgrade.ts';
 import type { PbftParts } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
-import { type Protocol, type ProtocolParts } from '../protocols.ts';
+import type { Protocol, ProtocolParts } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { recordsProtocol } from '../sync/records.ts';
@@ -121,10 +121,12 @@ export function spawnNode(
   parts: SpawnNodeParts,
   done: Completion<SpawnedNode>,
 ): void {
-  const { storage, hypervisors } = parts;
+  const { storage } = parts;
   const voters = votersOf(options);
   const { id } = options;
-  findOut(storage, hypervisors, options.dataDir, (recovered) => {
+  const { bootId } = parts.vms;
+  const ends = bootId === undefined ? null : new EndReports(id, bootId, storage);
+  findOut(parts, ends, options.dataDir, (recovered) => {
     if (!recovered.ok) return done(recovered);
     readPeers(storage, (met) => {
       if (!met.ok) return done(met);
@@ -138,7 +140,7 @@ export function spawnNode(
       });
       const opened: Completion<OpenedGroup> = (group) => {
         if (!group.ok) return done(group);
-        const parted = { recovery: recovered.value, group: group.value, peers };
+        const parted = { recovery: recovered.value, group: group.value, peers, ends };
         spawnActors(host, options, parts, parted, done);
       };
       openGroup({ ...parts, host: id }, voters, options.group?.consensus ?? 'raft', opened);
@@ -147,18 +149,20 @@ export function spawnNode(
 }
 
 function findOut(
-  storage: Storage,
-  hypervisors: Hypervisors,
+  { storage, hypervisors }: SpawnNodeParts,
+  ends: EndReports | null,
   dataDir: string,
   done: Completion<Recovery>,
 ): void {
   upgrade(storage, dataDir, (upgraded) => {
     if (!upgraded.ok) return done(upgraded);
-    recover(storage, hypervisors, done);
+    if (ends === null) recover(storage, hypervisors, done);
+    else ends.read(() => recover(storage, hypervisors, done, ends));
   });
 }
 
 interface Opened {
+  readonly ends: EndReports | null;
   readonly recovery: Recovery;
   readonly group: OpenedGroup;
   readonly peers: PeerBook;
@@ -171,7 +175,7 @@ function spawnActors(
   opened: Opened,
   done: Completion<SpawnedNode>,
 ): void {
-  const { peers } = opened;
+  const { peers, ends } = opened;
   const view = new NodeView();
   for (const { reference } of opened.recovery.silent) {
     view.silent.set(reference.name, reference.pid);
@@ -184,8 +188,8 @@ function spawnActors(
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
   const common = { self: options.id, links, ownership, applied: log, view, random: parts.random };
   const volumes = parts.vms.volumes && new HostVolumes(host, parts.vms.volumes, common);
-  const state = { view, ownership, volumes, recovery: opened.recovery };
-  const { actor, adoption, lost, offNotes } = spawnActor(host, options, parts, state, reach);
+  const state = { view, ownership, volumes, ends, recovery: opened.recovery };
+  const { actor, adoption, offNotes } = spawnActor(host, options, parts, state, reach);
   log.beforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
@@ -232,7 +236,7 @@ function spawnActors(
   const vms = new SpawnedVms(host, {
     ...wiring,
     adoption,
-    lost,
+    ends,
     placement,
     ports: parts.vms,
     fencing,
@@ -335,21 +339,13 @@ function joinGroup(
 function spawnActor(
   host: ActorHost,
   options: SpawnNodeOptions,
-  { hypervisors, storage, random, wallMs, cpuUsedUs, vms }: SpawnNodeParts,
-  {
-    view,
-    recovery,
-    ownership,
-    volumes,
-  }: Pick<NodeActorOptions, 'view' | 'recovery' | 'ownership' | 'volumes'>,
+  { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeParts,
+  state: Pick<NodeActorOptions, 'view' | 'recovery' | 'ownership' | 'volumes' | 'ends'>,
   reach: Reach,
-): Pick<SpawnedNode, 'actor' | 'adoption'> & {
-  readonly lost: LostVms | null;
-  readonly offNotes: OffNotes;
-} {
+): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly offNotes: OffNotes } {
+  const { view, recovery, ownership } = state;
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
   const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
-  const lost = vms.bootId === undefined ? null : new LostVms(storage, vms.bootId);
   const actor = host.spawn(
     nodeActor({
       id,
@@ -357,13 +353,9 @@ function spawnActor(
       storage,
       random,
       wallMs,
-      recovery,
+      ...state,
       offNotes,
-      lost,
-      ownership,
-      volumes,
       maxConcurrentMigrations,
-      view,
       log,
       awaitsLink: (peer) => reach.use(peer),
       resumeGraceMs: options.resumeGraceMs ?? NODE_DEFAULTS.resumeGraceMs,
@@ -376,7 +368,6 @@ function spawnActor(
   return {
     actor,
     offNotes,
-    lost,
     adoption: new Adoption({ host: id, ownership, node: actor, view, offNotes }),
   };
 }

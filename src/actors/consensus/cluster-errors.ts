@@ -13,7 +13,7 @@ const JOIN_AGAIN = 'start its agent with an empty data directory and "group: { j
  * but not the hint, so the message itself says what to do.
  */
 export function olderRelease(peer: string, identity: string): DwcpError {
-  const what = `"${peer}" runs an older release of dwcp, and cluster ${identity} uses data format 3: upgrade dwcp on "${peer}"`;
+  const what = `"${peer}" runs an older release of dwcp, and cluster ${identity} uses a newer data format: upgrade dwcp on "${peer}"`;
   return new DwcpError('ERR_DWCP_VERSION', what, {
     hint: 'A cluster cannot be downgraded once all its hosts have been upgraded.',
   });

@@ -21,6 +21,7 @@ export function encodeIntroduction(introduction: Introduction): Uint8Array {
   const wire = { identity: identity ?? '', directoryId, starts: wireStarts };
   return dwcp.Introduction.encode({
     ...wire,
+    format: introduction.format ?? null,
     formerIdentities: [...formerIdentities],
     exclusion: exclusion ? { ownedVms: [...exclusion.ownedVms] } : null,
   }).finish();
@@ -49,6 +50,7 @@ export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
     identity: identity || null,
     directoryId,
     starts,
+    ...(wire.format > 0 && { format: wire.format }),
     ...(formerIdentities.length > 0 && { formerIdentities }),
     ...(exclusion && { exclusion: { ownedVms: exclusion.ownedVms ?? [] } }),
   };

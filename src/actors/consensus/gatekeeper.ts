@@ -19,7 +19,7 @@ import {
   startVerdict,
   type Witness,
 } from '../../protocols/consensus/start-verdict.ts';
-import { directoryIdOf } from '../../protocols/ownership/upgrade.ts';
+import { directoryIdOf, LATEST_FORMAT } from '../../protocols/ownership/upgrade.ts';
 import { absentHosts, recoveryOf } from '../../protocols/recovery/record.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
@@ -162,7 +162,9 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   refusalOf(peer: string): DwcpError | null {
     // Otherwise a rejoining host could get the old cluster's state from this one.
     if (this.#isExcluded) return excluded(this.#options.host);
-    return this.#peers.get(peer)?.refusal ?? null;
+    const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
+    const isTooOld = introduction && !introduction.format && this.#log?.machine.upgrade.isLatest;
+    return refusal ?? (isTooOld ? olderRelease(peer, this.identity ?? '') : null);
   }
 
   tell(news: PeerNews): TellResult {
@@ -235,7 +237,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   #own(): IntroducedHost {
     const formerIdentities =
       this.#log === null ? [] : recoveryOf(this.#log.machine).formerIdentities;
-    return { ...this.#known, host: this.#options.host, formerIdentities };
+    return { ...this.#known, host: this.#options.host, formerIdentities, format: LATEST_FORMAT };
   }
 
   #hasSurvived(peer: string): boolean {

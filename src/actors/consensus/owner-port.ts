@@ -97,7 +97,7 @@ export class OwnerPort implements Ownership {
     const problem = this.#outvoted() ?? this.#parts.gate?.refusalToStart() ?? null;
     return {
       identity,
-      upgradeWaitsFor: identity === null ? machine.upgrade.waitsFor() : [],
+      upgradeWaitsFor: identity === null || this.#log.hasCaughtUp ? machine.upgrade.waitsFor() : [],
       disagreeing,
       isOutvoted: outvotedAt !== null,
       problem: problem === null ? null : `${problem.message}. ${problem.hint}`,

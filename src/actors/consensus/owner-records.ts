@@ -77,10 +77,13 @@ const EXCLUDED_KEY = 'owner/excluded';
 export const REJOIN_KEY = 'owner/rejoin';
 const BOOT_KEY = 'owner/life';
 /**
- * A marker stored in the `voters` field instead of the list of initial voters. Older releases
- * cannot parse it, so they refuse to start on this data directory.
+ * The markers stored in the `voters` field instead of the list of initial voters. Older releases
+ * cannot parse them, so they refuse to start on this data directory.
  */
-const FORMAT_3 = 'data format 3';
+const FORMATS: ReadonlyMap<unknown, number> = new Map([
+  ['data format 3', 3],
+  ['data format 4', 4],
+]);
 
 export interface OwnerRecordsOptions {
   readonly storage: Storage;
@@ -145,13 +148,14 @@ export function keepInitialVoters(
 }
 
 /** Makes a record unreadable for older releases, so that they refuse to start instead of misreading the log. */
-export function barOlderReleases(storage: Storage, done: Completion<void>): void {
+export function barOlderReleases(storage: Storage, format: number, done: Completion<void>): void {
   storage.list(INITIAL_VOTERS_KEY, (listed) => {
     if (!listed.ok) return done(listed);
     // The record cannot be corrupt: it was parsed at startup, or we have written it since.
     const { voters, ...rest } = new Records(listed.value).fields(INITIAL_VOTERS_KEY) ?? {};
-    if (voters === FORMAT_3) return done(succeeded(undefined));
-    storage.put(INITIAL_VOTERS_KEY, encode({ ...rest, voters: FORMAT_3, founders: voters }), done);
+    if ((FORMATS.get(voters) ?? 0) >= format) return done(succeeded(undefined));
+    const marked = { founders: voters, ...rest, voters: `data format ${format}` };
+    storage.put(INITIAL_VOTERS_KEY, encode(marked), done);
   });
 }
 
@@ -183,7 +187,7 @@ interface Remembered extends OwnerPlace {
 function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<Remembered> {
   try {
     const { voters, founders: moved, isHeard } = records.fields(INITIAL_VOTERS_KEY) ?? {};
-    const initialVoters = (voters === FORMAT_3 ? moved : voters) ?? null;
+    const initialVoters = (FORMATS.has(voters) ? moved : voters) ?? null;
     const bootCount = records.fields(BOOT_KEY)?.['life'] ?? 0;
     const seat = records.fields(SEAT_KEY);
     if (initialVoters !== null && !isNames(initialVoters)) throw damaged(INITIAL_VOTERS_KEY);

@@ -3,7 +3,9 @@
  * the cluster's data format. When that entry is applied, marks the data directory so that older
  * releases refuse to use it.
  */
+
 import type { Storage } from '../../ports/storage.ts';
+import { LATEST_FORMAT } from '../../protocols/ownership/upgrade.ts';
 import type { TellResult } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { OwnerMessage } from './owner.ts';
@@ -20,7 +22,9 @@ export interface UpgradeWatchParts {
 
 export class UpgradeWatch {
   readonly #parts: UpgradeWatchParts;
-  #phase: 'waiting' | 'proposed' | 'done' = 'waiting';
+  #isProposed = false;
+  /** The format with which the data directory is marked. */
+  #marked = 0;
 
   constructor(parts: UpgradeWatchParts) {
     this.#parts = parts;
@@ -39,21 +43,22 @@ export class UpgradeWatch {
   /** Call after every entry, and after every change of the replica's status. */
   look(): void {
     const { log, storage, tell } = this.#parts;
-    if (this.#phase === 'done') return;
-    if (log.machine.isUpgraded) {
-      this.#phase = 'done';
+    const { isUpgraded, upgrade } = log.machine;
+    const format = upgrade.isLatest ? LATEST_FORMAT : 3;
+    if (isUpgraded && this.#marked < format) {
+      this.#marked = format;
       tell({ type: 'upgradeOver' });
-      return barOlderReleases(storage, (barred) => {
+      barOlderReleases(storage, format, (barred) => {
         // If marking the data directory against older releases failed, retry after the next entry.
-        if (!barred.ok) this.#phase = 'waiting';
+        if (!barred.ok) this.#marked = 0;
       });
     }
-    if (this.#phase === 'proposed' || !this.#isDue()) return;
+    if (upgrade.isLatest || this.#isProposed || !this.#isDue()) return;
     // If the log rejects the entry as premature, a later entry triggers another proposal.
     const done = (): void => {
-      if (this.#phase === 'proposed') this.#phase = 'waiting';
+      this.#isProposed = false;
     };
-    if (tell({ type: 'upgradeDue', done }) === 'accepted') this.#phase = 'proposed';
+    this.#isProposed = tell({ type: 'upgradeDue', done }) === 'accepted';
   }
 
   #isDue(): boolean {

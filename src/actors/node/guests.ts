@@ -7,6 +7,7 @@ import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
 import { encodeRecordValue } from '../migration/records.ts';
+import { reportExit } from './custody/exits.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';
 import { type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
@@ -131,6 +132,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (!outcome.ok || managed?.guest !== guest) return context.effect(() => done(outcome));
     this.forget(name);
+    this.#options.ends?.add(name, managed.epoch, 'stopped');
     this.ended(name, managed.epoch, context, () => done(outcome));
   }
 
@@ -304,13 +306,7 @@ export class GuestTable {
     this.forget(name);
     const isWithHost = this.#options.view.shutdown !== null && !managed.isStopping;
     if (isWithHost) return this.#endedWithHost(name, managed.epoch, context);
-    if (!managed.isStopping) {
-      const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
-      const hint =
-        'If the guest was not shut down on purpose, check its log and the kernel log, then start the VM again.';
-      reportFault(this.#options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
-      this.#options.lost?.exited(name, managed.epoch);
-    }
+    context.effect(() => reportExit(managed, this.#options));
     this.ended(name, managed.epoch, context);
   }
 
@@ -319,9 +315,9 @@ export class GuestTable {
    * return. Otherwise the next agent finds its off note, and unregisters it.
    */
   #endedWithHost(name: string, epoch: number, context: NodeContext): void {
-    const { lost, view, offNotes, storage, log } = this.#options;
+    const { ends, view, offNotes, storage, log } = this.#options;
     log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
-    lost?.vanished(name, epoch);
+    ends?.add(name, epoch, 'hostDown');
     if (!view.canFailOver(name)) return this.ended(name, epoch, context);
     context.effect(() => {
       offNotes.ended(name, epoch);

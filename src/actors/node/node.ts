@@ -296,7 +296,6 @@ export class NodeState {
   #recover(recovery: Recovery, context: NodeContext): void {
     const { id: host, offNotes } = this.#options;
     for (const error of recovery.faults) reportFault(this.#options, error);
-    for (const [name, epoch] of recovery.vanished) this.#options.lost?.vanished(name, epoch);
     // These VMs have a live process, so delete any stored note that says that they are off. A crash
     // may have left such a note behind.
     for (const { reference } of recovery.silent) offNotes.drop(reference.name);
@@ -331,7 +330,7 @@ export class NodeState {
     if (guest !== null) this.#guests.manage(guest, epoch, context);
     if (fence !== null) return this.#settleFence({ record: fence, guest }, context);
     if (guest !== null) return this.#ownership.confirm(guest, context);
-    this.#options.lost?.vanished(name, epoch);
+    this.#options.ends?.add(name, epoch, 'hostDown');
     this.#guests.ended(name, epoch, context);
   }
 

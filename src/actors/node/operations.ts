@@ -102,10 +102,17 @@ export class Operations {
     const isFree = managed.migrationId === null || isAborted;
     const refusal = isFree ? null : refusalToRelease(guestName, managed);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    const { guest } = managed;
+    const { guest, epoch } = managed;
+    const ends = isByHost ? null : this.#parts.options.ends;
     if (isByHost) managed.isEndingWithHost = true;
     else managed.isStopping = true;
-    if (!force && guest.powerOff) return context.effect(() => guest.powerOff?.(done));
+    // The guest may outlive this agent, and the next one must not take its end for a loss.
+    const pressed: Completion<void> = (outcome) =>
+      outcome.ok && ends
+        ? ends.add(guestName, epoch, 'stopped', () => done(outcome))
+        : done(outcome);
+    if (!force && guest.powerOff) return context.effect(() => guest.powerOff?.(pressed));
+    ends?.add(guestName, epoch, 'stopped');
     // `kill` does not call the exit listener, so send the `released` message, which removes the
     // VM's records.
     const killed = context.completion<void>((outcome) => {

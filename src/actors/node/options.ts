@@ -6,7 +6,7 @@ import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { TermsHost } from '../migration/terms.ts';
 import type { NodeView } from '../view/view.ts';
-import type { LostVms } from './custody/lost-vms.ts';
+import type { EndReports } from './custody/end-reports.ts';
 import type { OffNotes } from './custody/off-notes.ts';
 import type { CpuBudget } from './governor.ts';
 import type { Hypervisors, Recovery } from './recovery.ts';
@@ -21,7 +21,7 @@ export interface NodeActorOptions extends TermsHost {
   readonly ownership: Ownership;
   readonly recovery: Recovery;
   readonly offNotes: OffNotes;
-  readonly lost?: LostVms | null;
+  readonly ends?: EndReports | null;
   readonly maxConcurrentMigrations: number;
   /** The default limits of a link and of a migration, in bytes per second. */
   readonly maxBandwidth?: number;

@@ -3,6 +3,7 @@
  * peer. It resumes no VM, because only the cluster's replicated log can say whether this host still
  * owns it.
  */
+
 import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type {
@@ -23,6 +24,7 @@ import {
   decodeWaiting,
   type WaitingRecord,
 } from '../migration/records.ts';
+import type { EndReports } from './custody/end-reports.ts';
 import { decodeOffNotes, keepOffNote } from './custody/off-notes.ts';
 import { findArrival, findGuest, type SilentGuest } from './search.ts';
 
@@ -49,8 +51,6 @@ export interface Recovery {
    * their owner.
    */
   readonly off: ReadonlyMap<string, OffNote>;
-  /** The epoch of each VM, by name, whose process ended while no agent ran. */
-  readonly vanished: ReadonlyMap<string, number>;
   /** VMs whose processes did not respond, and so may be running. */
   readonly silent: readonly SilentGuest[];
   /**
@@ -72,6 +72,7 @@ export function recover(
   storage: Storage,
   hypervisors: Hypervisors,
   done: Completion<Recovery>,
+  ends?: EndReports,
 ): void {
   const list = (kind: string, listed: Completion<readonly StoredRecord[]>): void =>
     storage.list(`${kind}/`, listed);
@@ -79,7 +80,7 @@ export function recover(
   inTurn(kinds, list, (lists) => {
     const records = lists.ok ? decodeRecords(lists.value) : lists;
     if (!records.ok) return done(records);
-    new RecoveryRun(storage, hypervisors, records.value).run(done);
+    new RecoveryRun(storage, hypervisors, records.value, ends).run(done);
   });
 }
 
@@ -125,11 +126,12 @@ class RecoveryRun {
   readonly #incoming: Recovery['incoming'][number][] = [];
   readonly #outgoing: Recovery['outgoing'][number][] = [];
   readonly #off: Map<string, OffNote>;
-  readonly #vanished = new Map<string, number>();
+  readonly #ends: EndReports | undefined;
   readonly #silent: SilentGuest[] = [];
   readonly #faults: DwcpError[] = [];
 
-  constructor(storage: Storage, hypervisors: Hypervisors, records: Records) {
+  constructor(storage: Storage, hypervisors: Hypervisors, records: Records, ends?: EndReports) {
+    this.#ends = ends;
     this.#storage = storage;
     this.#hypervisors = hypervisors;
     this.#records = records;
@@ -177,7 +179,7 @@ class RecoveryRun {
         return done(succeeded(undefined));
       }
       this.#faults.push(processGone(reference));
-      this.#vanished.set(name, epoch);
+      this.#ends?.add(name, epoch, 'hostDown');
       const note = { epoch, isEnded: true };
       if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
       keepOffNote(this.#storage, name, this.#off.get(name) ?? note, (kept) => {
@@ -302,7 +304,6 @@ class RecoveryRun {
       outgoing: this.#outgoing,
       waiting: this.#records.waiting,
       off: this.#off,
-      vanished: this.#vanished,
       silent: this.#silent,
       unlogged: new Set(this.#unlogged()),
       faults: this.#faults,

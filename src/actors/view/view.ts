@@ -68,8 +68,8 @@ export class NodeView {
   /** How far this host's own shutdown has come. Null unless it has begun. */
   shutdown: ShutdownStage | null = null;
   onAnnounce: () => void = () => {};
-  /** Why each VM whose autostart is due has not started. */
-  readonly autostartObstacles: Map<string, DwcpError> = new Map();
+  /** Why each VM that this host is restarting has not started. */
+  restartObstacles: ReadonlyMap<string, DwcpError> = new Map();
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;

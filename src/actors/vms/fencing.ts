@@ -17,6 +17,8 @@ export interface FencingParts extends Pick<VmPorts, 'fence'> {
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
   readonly pokeLog: () => void;
+  /** Tells all hosts why the VM has not started. */
+  readonly showObstacle: (vm: string, obstacle: string) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
@@ -126,13 +128,14 @@ class FencingActor {
   }
 
   #stepQueue(input: QueueInput, context: Context): void {
-    const { failOver, pokeLog, warn } = this.#parts;
+    const { failOver, pokeLog, warn, showObstacle } = this.#parts;
     for (const effect of this.#queue.step(input)) {
       if (effect.type === 'pokeLog') context.effect(pokeLog);
       else if (effect.type === 'warn') {
         const { vm } = effect;
         const message = `cannot restart a VM of a dead host: ${effect.obstacle}`;
         context.effect(() => warn({ vm }, message));
+        context.effect(() => showObstacle(vm, effect.obstacle));
       } else {
         const { vm } = effect;
         const tried = context.completion<void>((outcome) => ({ type: 'tried', vm, outcome }));

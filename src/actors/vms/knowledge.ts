@@ -14,17 +14,19 @@ import { guestError } from '../../util/promised.ts';
 import type { Shelf, ShelfParts } from '../consensus/shelf.ts';
 import { definedDisks } from '../definitions/defined-disks.ts';
 import { type Definition, factsOf } from '../definitions/definition.ts';
-import type { LostVms } from '../node/custody/lost-vms.ts';
+import type { EndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
+import type { Adoption } from './adoption.ts';
 import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
 
 export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
   readonly ownership: Ownership;
   readonly view: NodeView;
+  readonly adoption: Adoption;
   readonly ports: VmPorts;
   readonly volumes?: HostVolumes | undefined;
-  readonly lost: LostVms | null;
+  readonly ends: EndReports | null;
 }
 
 export function diskFacts({ self, applied, ports, volumes }: KnowledgeParts): DiskFacts {
@@ -69,7 +71,10 @@ export function hostKnowledge(
     isShuttingDown: () => view.shutdown !== null,
     recordOf: (host) => view.recordOf(host),
     hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
-    lostEpoch: (vm) => parts.lost?.epochOf(vm) ?? null,
+    canFailOver: (vm) => view.canFailOver(vm),
+    bootId: parts.ports.bootId ?? null,
+    pendingEnds: () => parts.ends?.pending ?? new Map(),
+    isOpening: (vm) => parts.adoption.opening.has(vm),
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
     specOf: (vm) => definitions.get(vm)?.spec ?? null,

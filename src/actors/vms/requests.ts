@@ -14,7 +14,7 @@ const disk = z.object({
 
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
   z.object({
-    type: z.enum(['giveUp', 'admit', 'start', 'inherit', 'dropCopies', 'follow']),
+    type: z.enum(['giveUp', 'admit', 'start', 'restart', 'inherit', 'dropCopies', 'follow']),
     vm: vmName,
   }),
   z.object({ type: z.literal('guard'), vm: vmName, uuid: z.guid(), adopter: name }),

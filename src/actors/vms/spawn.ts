@@ -12,6 +12,7 @@ import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../.
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../protocols/vms/boot.ts';
 import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
+import { APPLIED_WITHIN_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/fence.ts';
 import type {
@@ -32,8 +33,6 @@ import { DEFINITIONS, type Definition, factsOf } from '../definitions/definition
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
-import type { Adoption } from './adoption.ts';
-import { autostartActor } from './autostarts.ts';
 import { definitionOf } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatch } from './domains/watch.ts';
@@ -42,6 +41,7 @@ import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
 import { readRequest } from './requests.ts';
+import { restartActor } from './restarts.ts';
 
 export interface VmsParts
   extends KnowledgeParts,
@@ -49,7 +49,6 @@ export interface VmsParts
     Pick<FencingParts, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly shutdown: StartNodeOptions['shutdown'];
-  readonly adoption: Adoption;
   readonly placement: SpawnedPlacement;
 }
 
@@ -70,7 +69,7 @@ export class SpawnedVms {
   readonly #fencing: ActorRef<FencingNews>;
 
   constructor(host: ActorHost, parts: VmsParts) {
-    const { ownership, links, router, placement, ports, warn } = parts;
+    const { ownership, links, router, placement, ports, ends, warn } = parts;
     this.#parts = parts;
     this.#definitions = new Shelf(parts, DEFINITIONS);
     this.domains = new HostDomains({
@@ -101,6 +100,7 @@ export class SpawnedVms {
       timeoutMs = NO_FENCING.timeoutMs,
       shutdownMs = NO_FENCING.shutdownMs,
     } = parts.fencing ?? {};
+    const showObstacle = this.#showObstacle.bind(this);
     this.#fencing = host.spawn(
       fencingActor({
         known: this.known,
@@ -109,6 +109,7 @@ export class SpawnedVms {
         priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
         failOver: (vm, done) => this.run(new Failover(vm, this.known), done),
         pokeLog: () => this.#definitions.catchUp(() => {}),
+        showObstacle,
         warn,
       }),
     );
@@ -122,12 +123,8 @@ export class SpawnedVms {
       timeoutMs: parts.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
     };
     this.shutdown = host.spawn(shutdownActor({ ...parts, settings }));
-    const run = (core: VmCore<void>, done: Completion<void>): void => this.run(core, done);
-    if (parts.lost !== null) {
-      const hasCaughtUp = (): boolean => ownership.hasCaughtUp?.() !== false;
-      const obstacles = parts.view.autostartObstacles;
-      host.spawn(autostartActor({ known, lost: parts.lost, obstacles, hasCaughtUp, run, warn }));
-    }
+    const run = this.run.bind(this);
+    if (ends !== null) host.spawn(restartActor({ ...parts, known, ends, run, showObstacle }));
     if (ports.domains === undefined) return;
     host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
   }
@@ -156,6 +153,12 @@ export class SpawnedVms {
     });
   }
 
+  #showObstacle(vm: string, obstacle: string): void {
+    const { self: host, applied, ownership } = this.#parts;
+    const command = { type: 'waits', vm, host, obstacle } as const;
+    if (applied.machine.knows(command)) ownership.propose(command, APPLIED_WITHIN_MS, () => {});
+  }
+
   #servePeer(said: unknown, done: Completion<unknown>): void {
     const { admin } = Object(said) as { readonly admin?: unknown };
     if (admin !== undefined) return this.serveAdmin(admin, done);
@@ -167,7 +170,7 @@ export class SpawnedVms {
   }
 
   #perform(vm: string, action: PortAction, answer: Completion<VmInput>): void {
-    const { node, adoption, ownership, placement } = this.#parts;
+    const { node, adoption, ownership, placement, ends } = this.#parts;
     const done = answering(answer, () => DONE);
     switch (action.type) {
       case 'catchUp':
@@ -186,8 +189,8 @@ export class SpawnedVms {
           if (put.ok && volumes) volumes.registry.redefined(vm, action.spec, done);
           else done(put);
         });
-      case 'forgetLoss':
-        return this.#parts.lost?.forget(vm, done);
+      case 'noteStop':
+        return ends ? ends.add(vm, action.epoch, 'stopped', done) : answer(succeeded(DONE));
       case 'propose':
         return ownership.propose(action.command, action.timeoutMs, (outcome) => {
           done(outcome.ok && !outcome.value.ok ? failed(notTaken(outcome.value.code)) : outcome);
@@ -210,6 +213,7 @@ export class SpawnedVms {
         return this.#ifMounted(vm, action.spec, answer, () => this.#admit(vm, action.spec, answer));
       }
       case 'boot':
+        if (action.failoverEpoch) ends?.add(vm, action.failoverEpoch, 'fenced');
         if (action.isChecked) return this.#boot(vm, action, done);
         return this.#ifMounted(vm, action.spec, done, () => this.#boot(vm, action, done));
       case 'expectDomain': {

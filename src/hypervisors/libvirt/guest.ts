@@ -32,7 +32,7 @@ import { endJob } from './job.ts';
 import { describeMetadata } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
 import { remove, SOURCE_FLAGS } from './removal.ts';
-import { arrive, readState, reclaim, settleArrival, unpause } from './run-state.ts';
+import { arrive, hasCrashed, readState, reclaim, settleArrival, unpause } from './run-state.ts';
 import { readSnapshots, restoreSnapshots, setSnapshotsAside } from './snapshots.ts';
 
 const DEFINITION_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
@@ -79,6 +79,10 @@ export class DomainGuest implements Guest {
       if (!this.#isKilled) this.#inTurn(this.#cleanUpAfterExit(), () => {});
     });
     this.#domain.exitError();
+  }
+
+  hasCrashed(done: Completion<boolean | null>): void {
+    this.#domain.run(hasCrashed(this.#domain), done);
   }
 
   state(done: Completion<GuestState>): void {

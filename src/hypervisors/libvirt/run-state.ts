@@ -1,4 +1,5 @@
 /** Runs the two state machines that can resume a domain: `Reclaim` and `DomainArrival`. */
+import type { LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import { type DomainState, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { IncomingNote, OutgoingNote } from '../../ports/libvirt/host.ts';
 import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
@@ -7,12 +8,15 @@ import type { Sequence } from '../../protocols/libvirt/sequence.ts';
 import { askAll, command } from '../../protocols/vmm/dialogue.ts';
 import { setCapabilities } from '../../protocols/vmm/settings.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
-import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
+import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { talk } from '../vmm/run-dialogue.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
 type Operation = (done: Completion<unknown>) => void;
+
+const EXIT_POLL_MS = 100;
+const EXIT_POLLS_MAX = 100;
 
 export function reclaim(domain: Domain, note: OutgoingNote): Steps<void> {
   const { id, host } = domain;
@@ -76,6 +80,21 @@ export function* unpause(domain: Domain): Steps<void> {
 
 export function readState(domain: Domain): Steps<DomainState> {
   return call((done) => domain.ask((libvirt, next) => libvirt.state(domain.id, next), done));
+}
+
+/** libvirtd may notice an exit after we do. The domain's own connection is closed by then. */
+export function* hasCrashed({ host, id }: Domain): Steps<boolean | null> {
+  const libvirt = yield* call<LibvirtConnection>((done) => host.daemon.connect(done));
+  try {
+    for (let polls = 0; polls < EXIT_POLLS_MAX; polls += 1) {
+      const found = yield* call<DomainState>((done) => libvirt.state(id, done));
+      if (found.state === 'off') return found.hasCrashed ?? null;
+      yield* sleep(host.clock, EXIT_POLL_MS);
+    }
+    return null;
+  } finally {
+    libvirt.close();
+  }
 }
 
 export function jobLost(vm: string): DwcpError {

@@ -39,13 +39,19 @@ export class RealQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
   readonly storage: ProcessStorage;
   readonly runDirectory: string;
+  hasHeardAll = false;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   readonly #listener: QmpListener = {
     onEvent: (event) => {
       for (const listener of [...this.#eventListeners]) listener(event);
     },
-    onClose: () => this.#disconnected(),
+    onClose: ({ code, cause }) => {
+      // After a failed write, Node closes the socket without reading the rest.
+      const isCutShort = (cause as NodeJS.ErrnoException | undefined)?.syscall === 'write';
+      this.hasHeardAll = !isCutShort && code !== 'ERR_DWCP_PROTOCOL';
+      this.#disconnected();
+    },
   };
   readonly #throttle: ThreadThrottle;
   /** Null if QEMU can open the sockets in its run directory itself. */

@@ -57,6 +57,8 @@ export interface DomainState {
   readonly state: 'running' | 'paused' | 'off' | 'other';
   /** Why it is paused: by an operator, by a migration or at its start, or otherwise (an I/O error). */
   readonly pausedBy: 'user' | 'migration' | 'other' | null;
+  /** Present if it is off, and libvirt knows why. */
+  readonly hasCrashed?: boolean;
 }
 
 export const XML_FLAGS = { secrets: 1, inactive: 2, migratable: 8 } as const;

@@ -58,6 +58,8 @@ export interface QemuProcess {
    * listeners.
    */
   exitError(): DwcpError | null;
+  /** QEMU has closed the connection, and every event that it sent has been delivered. */
+  readonly hasHeardAll?: boolean;
   isFrozen(): boolean;
   /**
    * Stops the QEMU process with a signal, and completes when every thread is stopped. It answers no

@@ -33,6 +33,8 @@ export interface Introduction {
   readonly formerIdentities?: readonly string[];
   /** Set if the receiver was absent from such a recovery. It lists the VMs that it still owns. */
   readonly exclusion?: { readonly ownedVms: readonly string[] };
+  /** The highest data format that the sender supports. Absent up to format 3. */
+  readonly format?: number;
 }
 
 export interface IntroducedHost extends Introduction {

@@ -2,6 +2,7 @@
  * The binary encoding of commands, answers and VMs: one byte for the kind, then the fields in the
  * order of the type. A number takes eight bytes, and a name has a one-byte length prefix.
  */
+
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { readBatch, writeBatch } from './collections/codec.ts';
 import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
@@ -16,6 +17,7 @@ import type {
   Seat,
   VmOwnership,
 } from './types.ts';
+import { readEnd, writeEnd } from './wanted.ts';
 
 /** A command's index is its encoded byte, so only append to this list. */
 const COMMANDS = [
@@ -40,6 +42,8 @@ const COMMANDS = [
   'upgrade',
   'ran',
   'batch',
+  'ended',
+  'waits',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSALS: readonly OwnershipRefusal[] = [
@@ -121,6 +125,10 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writeDraft(writer, command).finish();
     case 'ran':
       return writeRan(writer, command).finish();
+    case 'ended':
+      return writeEnd(writer.name(command.vm), command).finish();
+    case 'waits':
+      return writer.name(command.vm).name(command.host).text(command.obstacle).finish();
     case 'batch':
       return writeBatch(writer, command).finish();
     case 'annotate':
@@ -179,6 +187,10 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, era: reader.number(), host: name() };
     case 'put':
       return { type, ...readDraft(reader) };
+    case 'ended':
+      return { type, vm: name(), ...readEnd(reader) };
+    case 'waits':
+      return { type, vm: name(), host: name(), obstacle: name() };
     case 'ran':
       return readRan(reader);
     case 'batch':

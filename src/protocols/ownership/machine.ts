@@ -2,6 +2,7 @@
  * The replicated state machine that records which host owns each VM. It runs on Raft or PBFT.
  * It is long because every kind of command meets here.
  */
+
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
 import { recoveryOf } from '../recovery/record.ts';
@@ -14,6 +15,7 @@ import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
 import { rule, type VmCommand, type VmRecord } from './rules.ts';
 import { Testimonies } from './testimonies.ts';
+import type { DocumentCommand } from './types.ts';
 import {
   DEFINITION_PREFIX,
   type EngineName,
@@ -25,6 +27,7 @@ import {
   type VmOwnership,
 } from './types.ts';
 import { Upgrade } from './upgrade.ts';
+import { type WantedCommand, WantedStates } from './wanted.ts';
 
 /** These limits affect the result of commands, so they must be the same on every replica. */
 export interface OwnershipLimits {
@@ -74,6 +77,7 @@ export class OwnershipMachine implements Application {
   readonly collections: Collections;
   readonly upgrade: Upgrade;
   readonly histories: VmHistories;
+  readonly wanted: WantedStates = new WantedStates();
   #vms: Map<string, VmRecord> = new Map();
   #boots: Map<string, HostBoot> = new Map();
   /**
@@ -100,13 +104,14 @@ export class OwnershipMachine implements Application {
     );
   }
 
-  /** Whether the cluster uses data format 3. Before that, it must behave like older releases. */
+  /** Whether the cluster uses data format 3 or later. Before that, it must behave like older releases. */
   get isUpgraded(): boolean {
     return this.upgrade.identity !== null;
   }
 
   /** False for a command that older releases cannot decode, while such a release may still apply the log. */
   knows(command: OwnershipCommand): boolean {
+    if (command.type === 'ended' || command.type === 'waits') return this.upgrade.isLatest;
     return this.isUpgraded || !isOfFormat3(command);
   }
 
@@ -154,7 +159,7 @@ export class OwnershipMachine implements Application {
 
   apply(command: OwnershipCommand): OwnershipAnswer {
     const isOpen = this.charter.carried === null;
-    if (command.type === 'upgrade' && isOpen && !this.isUpgraded) this.#upgrade(command.identity);
+    if (command.type === 'upgrade' && isOpen) this.#upgrade(command.identity);
     if (!this.knows(command)) return refused('unknownVm');
     if (!isOpen) return refused('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
@@ -162,8 +167,14 @@ export class OwnershipMachine implements Application {
     switch (command.type) {
       case 'upgrade':
         return answerOf(null);
-      case 'ran':
-        return answerOf(this.histories.ran(command));
+      case 'ran': {
+        const refusal = this.histories.ran(command);
+        this.wanted.ran(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
+        return answerOf(refusal);
+      }
+      case 'ended':
+      case 'waits':
+        return this.#applyToWanted(command);
       case 'batch':
         this.collections.apply(command);
         return answerOf(null);
@@ -182,7 +193,7 @@ export class OwnershipMachine implements Application {
         // refuse them with the same code as it does. Snapshots contain the answers, so all replicas
         // must give the same one.
         if (this.notUpgraded().length > 0) return refused('unknownVm');
-        return answerOf(this.documents.apply(command));
+        return this.#applyToDocuments(command);
       default:
         return this.#applyToVm(command);
     }
@@ -204,7 +215,10 @@ export class OwnershipMachine implements Application {
   replaceOwners(entries: readonly VmOwnership[], epoch: number): void {
     this.#vms = new Map(entries.map((state) => [state.vm, { state, aborted: [] }]));
     this.#epochGone = epoch;
-    for (const entry of entries) this.histories.recovered(entry);
+    for (const entry of entries) {
+      this.histories.recovered(entry);
+      this.wanted.forget(entry.vm);
+    }
   }
 
   /**
@@ -231,8 +245,24 @@ export class OwnershipMachine implements Application {
   }
 
   #upgrade(identity: string): void {
+    const hadHistories = this.isUpgraded;
     this.upgrade.apply(identity);
-    if (this.isUpgraded) for (const vm of this.list()) this.histories.ownerChanged(vm);
+    if (hadHistories || !this.isUpgraded) return;
+    for (const vm of this.list()) this.histories.ownerChanged(vm);
+  }
+
+  #applyToWanted(command: WantedCommand): OwnershipAnswer {
+    if (!this.documents.byKey.has(DEFINITION_PREFIX + command.vm)) return refused('unknownVm');
+    const trustsHosts = this.charter.era.engine === 'raft';
+    return answerOf(this.wanted.apply(command, this.histories.get(command.vm), trustsHosts));
+  }
+
+  #applyToDocuments(command: DocumentCommand): OwnershipAnswer {
+    const refusal = this.documents.apply(command);
+    const isRemoved = refusal === null && command.type === 'put' && command.text === null;
+    if (isRemoved && command.key.startsWith(DEFINITION_PREFIX))
+      this.wanted.forget(command.key.slice(DEFINITION_PREFIX.length));
+    return answerOf(refusal);
   }
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
@@ -274,6 +304,8 @@ export class OwnershipMachine implements Application {
 
   #remember(command: VmCommand, before: VmOwnership | null, now: VmOwnership | null): void {
     if (now === null) return this.histories.stopped();
+    // Whoever claims a VM decides whether it starts.
+    if (command.type === 'claim') this.wanted.forget(now.vm);
     if (now.epoch !== before?.epoch) return this.histories.ownerChanged(now);
     if (command.type === 'prepare' && command.copiesDisks) {
       this.histories.copyPrepared(now.vm, command.migrationId);
@@ -328,6 +360,7 @@ export class OwnershipMachine implements Application {
     if (this.isUpgraded) {
       this.upgrade.write(writer);
       this.histories.write(writer);
+      if (this.upgrade.isLatest) this.wanted.write(writer);
       this.collections.write(writer);
     }
     return writer.finish();
@@ -361,6 +394,7 @@ export class OwnershipMachine implements Application {
     this.documents.read(reader);
     this.upgrade.read(reader);
     this.histories.read(reader);
+    this.wanted.read(this.upgrade.isLatest ? reader : null);
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();

@@ -6,9 +6,11 @@
  * nothing. No command depends on a clock. A host loses a VM only through a migration for which it
  * froze that VM, or through an operator's claim.
  */
+
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { BatchCommand } from './collections/types.ts';
 import type { RanCommand } from './history/types.ts';
+import type { WantedCommand } from './wanted.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
 export interface VmOwnership {
@@ -202,6 +204,7 @@ export type OwnershipCommand =
   | DocumentCommand
   | UpgradeCommand
   | RanCommand
+  | WantedCommand
   | BatchCommand
   /**
    * Succeeds if the VM is new or `host` already owns it. A new VM's epoch is above that of every

@@ -1,6 +1,7 @@
 /**
- * Upgrades the cluster's replicated log to data format 3. One log entry gives the cluster its id
- * and enables the rules of this format.
+ * Upgrades the data format of the cluster's replicated log. One entry enables the rules of the
+ * highest format that every host supports. Format 3 gives the cluster its id, and format 4 adds
+ * the wanted states of VMs.
  *
  * Until that entry, every replica must have the same state and give the same results as one that
  * runs an older release. An agent therefore announces its release inside the nonce that it logs at
@@ -16,13 +17,16 @@ import { UPGRADED_MARK } from './types.ts';
  * hexadecimal digits after `UPGRADED_MARK`.
  */
 const FORMAT_3_MARK = `${UPGRADED_MARK}v3`;
+/** Ends the nonce of an agent that supports format 4, and precedes the id in its snapshots. */
+const FORMAT_4_MARK = '.v4';
+export const LATEST_FORMAT = 4;
 export const DIRECTORY_ID_BYTES = 8;
 export const NONCE_BYTES = 8;
 const IDENTITY = /^[0-9a-f]{32}$/;
 
 /** The nonce of one start of an agent. `directoryId` is random, and the same for all starts on one data directory. */
 export function nonceOf(directoryId: string, random: string): string {
-  return `${FORMAT_3_MARK}${directoryId}.${random}`;
+  return `${FORMAT_3_MARK}${directoryId}.${random}${FORMAT_4_MARK}`;
 }
 
 /**
@@ -39,7 +43,7 @@ export function directoryIdOf(nonce: string): string | null {
  * started.
  */
 export function identityFrom(nonce: string): string {
-  return nonce.slice(FORMAT_3_MARK.length).replace('.', '');
+  return nonce.slice(FORMAT_3_MARK.length).replace(FORMAT_4_MARK, '').replace('.', '');
 }
 
 export function isIdentity(text: string): boolean {
@@ -52,6 +56,7 @@ export type HostNonces = () => readonly (readonly [host: string, nonce: string |
 export class Upgrade {
   readonly #nonces: HostNonces;
   #identity: string | null = null;
+  #isLatest = false;
 
   constructor(nonces: HostNonces) {
     this.#nonces = nonces;
@@ -65,23 +70,27 @@ export class Upgrade {
     return this.#identity;
   }
 
-  /**
-   * The hosts that may run an older release. This includes hosts that never started, whose release
-   * is unknown.
-   */
-  waitsFor(): readonly string[] {
-    if (this.#identity !== null) return [];
-    return this.#nonces().flatMap(([host, nonce]) =>
-      directoryIdOf(nonce ?? '') === null ? host : [],
-    );
+  /** Whether the cluster uses the latest format. */
+  get isLatest(): boolean {
+    return this.#isLatest;
   }
 
   /**
-   * Performs the upgrade and sets the cluster's id. Ignored if a host may still run an older
-   * release, or if the cluster already has an id.
+   * The hosts whose release may lack the next format. This includes hosts that never started, whose
+   * release is unknown.
    */
+  waitsFor(): readonly string[] {
+    if (this.#isLatest) return [];
+    const supportsNext = (nonce: string): boolean =>
+      this.#identity === null ? directoryIdOf(nonce) !== null : nonce.endsWith(FORMAT_4_MARK);
+    return this.#nonces().flatMap(([host, nonce]) => (supportsNext(nonce ?? '') ? [] : host));
+  }
+
+  /** Upgrades as far as every host allows. A cluster that has an id keeps it. */
   apply(identity: string): void {
-    if (isIdentity(identity) && this.waitsFor().length === 0) this.#identity ??= identity;
+    if (!isIdentity(identity) || this.waitsFor().length > 0) return;
+    this.#identity ??= identity;
+    this.#isLatest = this.waitsFor().length === 0;
   }
 
   /** A forced recovery makes another cluster, whose log may lack commits of the old one. */
@@ -90,17 +99,19 @@ export class Upgrade {
   }
 
   /**
-   * Whether an agent may start with this nonce. After the upgrade, it must support data format 3
+   * Whether an agent may start with this nonce. After the upgrade, it must support the format
    * and use the same data directory as at its last start.
    */
   admits(nonce: string, lastNonce: string | null): boolean {
     if (this.#identity === null) return true;
+    if (this.#isLatest && !nonce.endsWith(FORMAT_4_MARK)) return false;
     const directoryId = directoryIdOf(nonce);
     return directoryId !== null && directoryId === directoryIdOf(lastNonce ?? nonce);
   }
 
   /** Writes the cluster's id to a snapshot. Call it only after the upgrade has been applied. */
   write(writer: ByteWriter): void {
+    if (this.#isLatest) writer.name(FORMAT_4_MARK);
     writer.name(this.#identity ?? '');
   }
 
@@ -109,6 +120,8 @@ export class Upgrade {
    * the upgrade.
    */
   read(reader: ByteReader): void {
-    this.#identity = reader.isWhole ? null : reader.name();
+    const first = reader.isWhole ? null : reader.name();
+    this.#isLatest = first === FORMAT_4_MARK;
+    this.#identity = this.#isLatest ? reader.name() : first;
   }
 }

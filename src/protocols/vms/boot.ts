@@ -10,6 +10,7 @@ import { shellQuote } from '../../util/input/name.ts';
 import { refusalOfLoggedWriter } from './disk-writers.ts';
 import { drained, shuttingDown } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
+import { isRestartWanted } from './restart/wanted.ts';
 
 /**
  * The action that boots the VM from `spec`. It notes the current version of the VM's definition and
@@ -29,28 +30,20 @@ export function refusalOfHost({
   return isDrained(self) ? drained(self) : null;
 }
 
-/** False once the lost VM was stopped, has run again, or was given to another host. */
-export function isAutostartWanted(vm: string, known: HostKnowledge): boolean {
-  const lostEpoch = known.lostEpoch(vm);
-  const history = known.log().histories.get(vm);
-  if (lostEpoch === null || history === null || !known.hasAutostart(vm)) return false;
-  return history.lastOwner === known.self && history.ranEpoch <= lostEpoch;
-}
-
 /**
  * Returns an error if something that the boot was planned on has changed since, or null if the
  * VM's process may start. Call it after this host is registered as the VM's owner.
  */
 export function refusalToOpen(
   vm: string,
-  { spec, version, isAutostart }: BootAction,
+  { spec, version, isRestart }: BootAction,
   known: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
   const isClaimed = known.log().get(vm)?.by.type === 'claimed';
   const closed = refusalOfHost(known);
   if (closed !== null && !isClaimed) return closed;
-  if (isAutostart && !isAutostartWanted(vm, known)) return overtaken(vm);
+  if (isRestart && !isRestartWanted(vm, known)) return notWanted(vm);
   if (known.bootVersion(vm) === version) return refusalOfLoggedWriter(vm, spec, known);
   const what = `the definition or the disks of "${vm}" changed while "${known.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -58,8 +51,8 @@ export function refusalToOpen(
   });
 }
 
-function overtaken(vm: string): DwcpError {
-  const what = `"${vm}" was stopped or started elsewhere during its autostart`;
+export function notWanted(vm: string): DwcpError {
+  const what = `"${vm}" was stopped or started elsewhere during its restart`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'See where the VM is with: dwcp vm list --all',
   });

@@ -17,6 +17,7 @@ import {
 } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { OwnershipCommand } from '../ownership/types.ts';
+import type { RunEnd } from '../ownership/wanted.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 import type { WrittenDisk } from '../vmm/disks/written-disks.ts';
@@ -41,12 +42,18 @@ export interface HostKnowledge {
   /** The latest report that another host has published, which announces its shutdown. */
   readonly recordOf: (host: string) => Pick<HostRecord, 'shutdown' | 'ageMs'> | null;
   readonly hasAutostart: (vm: string) => boolean;
-  /** The epoch in which the VM's process ended here without being stopped, or null. */
-  readonly lostEpoch: (vm: string) => number | null;
+  /** Whether fencing would restart the VM elsewhere if its host died. */
+  readonly canFailOver: (vm: string) => boolean;
+  /** Differs after each boot of this host. */
+  readonly bootId: string | null;
+  /** This host's reports of ended VMs that the log does not have yet. */
+  readonly pendingEnds: () => ReadonlyMap<string, RunEnd>;
   /**
    * This host has a process of the VM: running, frozen, or unresponsive since the agent started.
    */
   readonly hasProcess: (vm: string) => boolean;
+  /** This host is starting or adopting the VM. */
+  readonly isOpening: (vm: string) => boolean;
   /** Whether the VM has a definition, even one that this release cannot read. */
   readonly isDefined: (vm: string) => boolean;
   /** Null if the VM has no definition that this release can read. */
@@ -89,6 +96,8 @@ export type VmRequest =
    */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
   | { readonly type: 'start'; readonly vm: string }
+  /** Like `start`, but only while the log says that the VM should run. */
+  | { readonly type: 'restart'; readonly vm: string }
   /** Asks whether the receiver could boot the VM. It answers false if that is uncertain. */
   | { readonly type: 'admit'; readonly vm: string }
   /** Asks the receiver's libvirt hook to guard a domain that `adopter` is about to adopt. */
@@ -132,7 +141,10 @@ export interface BootAction {
   readonly spec: StoredSpec;
   /** The version of the VM's definition and disks (`bootVersion`) from which `spec` was made. */
   readonly version: string;
-  readonly isAutostart?: true;
+  /** No operator asked for this boot, so a stop that comes first prevents it. */
+  readonly isRestart?: true;
+  /** The epoch of a failover's claim. From now on the VM should run, even if this boot fails. */
+  readonly failoverEpoch?: number;
   /** A `check` came first, so the VM is registered without delay. */
   readonly isChecked?: true;
 }
@@ -167,8 +179,8 @@ export type VmAction =
    */
   | { readonly type: 'watchLog'; readonly timeoutMs: number }
   | { readonly type: 'putDefinition'; readonly spec: VmSpec | null; readonly autostart?: true }
-  /** Forgets that the VM ended without being stopped, so that no autostart follows. */
-  | { readonly type: 'forgetLoss' }
+  /** Durably notes on this host that an operator has stopped the VM. */
+  | { readonly type: 'noteStop'; readonly epoch: number }
   /** Proposes a command to the replicated log. Fails if the log refuses it. */
   | {
       readonly type: 'propose';

@@ -3,10 +3,11 @@
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { CheckBoot } from './admission.ts';
-import { bootAction, isAutostartWanted } from './boot.ts';
+import { bootAction } from './boot.ts';
 import { FindWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/adopt.ts';
 import { Reconcile } from './domains/reconcile.ts';
+import { APPLIED_WITHIN_MS } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -16,6 +17,8 @@ import {
   type VmEffects,
   type VmRequest,
 } from './procedure.ts';
+import { Restart } from './restart/restart.ts';
+import { awaitsStop } from './restart/wanted.ts';
 import { DropCopies, Takeover, Vouch } from './takeover.ts';
 
 /**
@@ -41,6 +44,8 @@ export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<u
       return new CheckBoot(request.vm, known);
     case 'start':
       return new Boot(request.vm, known);
+    case 'restart':
+      return new Restart(request.vm, known);
     case 'guard':
       return new GuardDomain(request.vm, request.uuid, request.adopter, known);
     case 'findWriters':
@@ -93,13 +98,14 @@ class Boot extends Procedure<BootPhase, void> {
   }
 }
 
-type ShutdownPhase = 'catchingUp' | 'forgetting' | 'stopping' | 'unregistering';
+type ShutdownPhase = 'catchingUp' | 'noting' | 'logging' | 'stopping' | 'unregistering';
 type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | 'alreadyOff' }>;
 
 const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
   new: ['catchingUp', 'stopping', 'unregistering', 'ended'],
-  catchingUp: ['forgetting', 'ended'],
-  forgetting: ['unregistering', 'ended'],
+  catchingUp: ['noting', 'ended'],
+  noting: ['logging', 'unregistering', 'ended'],
+  logging: ['unregistering', 'ended'],
   stopping: ['ended'],
   unregistering: ['ended'],
   ended: [],
@@ -110,6 +116,7 @@ const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
  */
 class Shutdown extends Procedure<ShutdownPhase, void> {
   readonly #request: ShutdownRequest;
+  #lastEpoch = 0;
 
   constructor(request: ShutdownRequest, known: HostKnowledge) {
     super(request.vm, known, SHUTDOWN);
@@ -124,10 +131,14 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
     // A delayed request must not stop a later run of the VM.
     if (meant !== undefined && meant < epoch) return this.fail(overtaken(this.vm));
     // A VM that has ended here may run elsewhere by now, which only the current log can tell.
-    const isOff = this.#awaitsAutostart() || phase === 'forgetting';
+    const isOff = this.#hasEnded() || phase === 'noting' || phase === 'logging';
     if (phase === 'new' && isOff) return this.enter('catchingUp', { type: 'catchUp' });
     if (phase === 'catchingUp' && !isOff) return this.fail(overtaken(this.vm));
-    if (phase === 'catchingUp') return this.enter('forgetting', { type: 'forgetLoss' });
+    if (phase === 'catchingUp') {
+      this.#lastEpoch = this.known.log().histories.get(this.vm)?.lastEpoch ?? 0;
+      return this.enter('noting', { type: 'noteStop', epoch: this.#lastEpoch });
+    }
+    if (phase === 'noting' && this.known.log().upgrade.isLatest) return this.#logStop();
     if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
@@ -135,9 +146,16 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
     return this.enter('unregistering', { type: 'unregister', isConfirmedOff });
   }
 
-  #awaitsAutostart(): boolean {
+  /** Another host may be the one that restarts the VM. */
+  #logStop(): VmEffects<void> {
+    const run = { vm: this.vm, host: this.known.self, epoch: this.#lastEpoch };
+    const command = { type: 'ended', ...run, ending: 'stopped', bootId: null } as const;
+    return this.enter('logging', { type: 'propose', command, timeoutMs: APPLIED_WITHIN_MS });
+  }
+
+  #hasEnded(): boolean {
     const { vm, known } = this;
-    return this.#request.type !== 'giveUp' && !known.hasProcess(vm) && isAutostartWanted(vm, known);
+    return this.#request.type !== 'giveUp' && !known.hasProcess(vm) && awaitsStop(vm, known);
   }
 }
 

@@ -5,6 +5,7 @@ import { assert } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, hostOf } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
+import { notWanted } from './boot.ts';
 import { secondCopy } from './choice.ts';
 import { APPLIED_WITHIN_MS, notApplied } from './errors.ts';
 import {
@@ -15,6 +16,7 @@ import {
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
+import { isRestartWanted } from './restart/wanted.ts';
 
 type Phase =
   | 'catchingUp'
@@ -38,7 +40,10 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 };
 
 export class Start extends Procedure<Phase, VmPlace> {
+  /** The host that was told to boot the VM, if it came to that. */
+  bootedOn: string | null = null;
   readonly #wanted: string | undefined;
+  readonly #failedOn: readonly string[] | undefined;
   #search: HostSearch | null = null;
   /** The VM's owner when no host had a process of it. */
   #owner: string | null = null;
@@ -46,9 +51,16 @@ export class Start extends Procedure<Phase, VmPlace> {
   #host = '';
   #hasFollowed = false;
 
-  constructor(vm: string, wanted: string | undefined, known: HostKnowledge) {
+  /** `failedOn` makes it a restart, which avoids the hosts that could not boot the VM. */
+  constructor(
+    vm: string,
+    wanted: string | undefined,
+    known: HostKnowledge,
+    failedOn?: readonly string[],
+  ) {
     super(vm, known, TRANSITIONS);
     this.#wanted = wanted;
+    this.#failedOn = failedOn;
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
@@ -95,7 +107,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     }
     const wanted = this.#wanted ?? (trustsPeers(known) ? (diskHost ?? undefined) : known.self);
     this.#owner = owner;
-    this.#search = new HostSearch(facts, cluster, { wanted }, known);
+    this.#search = new HostSearch(facts, cluster, { wanted, avoided: this.#failedOn ?? [] }, known);
     return this.#approach(this.#search.next());
   }
 
@@ -105,12 +117,14 @@ export class Start extends Procedure<Phase, VmPlace> {
     this.#host = host;
     if (!isChosen) return this.enter('admitting', { type: 'admit', host });
     const [vm, owner] = [this.vm, this.#owner];
+    if (this.#failedOn && !isRestartWanted(vm, this.known)) return this.fail(notWanted(vm));
     if (owner === null || owner === this.#host) return this.#boot();
     return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });
   }
 
   #boot(): VmEffects<VmPlace> {
-    const request = { type: 'start', vm: this.vm } as const;
+    this.bootedOn = this.#host;
+    const request = { type: this.#failedOn ? 'restart' : 'start', vm: this.vm } as const;
     return this.enter('booting', { type: 'ask', host: this.#host, request });
   }
 

@@ -2,6 +2,7 @@
  * Runs `dwcp vm stop` on the agent that received the command: asks the VM's owner to stop it, and
  * waits until the replicated log shows that the VM has no owner.
  */
+
 import type { StopOptions, VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -12,10 +13,12 @@ import {
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
+  trustsPeers,
   type VmEffects,
   type VmInput,
   type VmRequest,
 } from './procedure.ts';
+import { awaitsStop } from './restart/wanted.ts';
 
 type Phase = 'surveying' | 'stopping' | 'awaitingLog';
 
@@ -76,11 +79,14 @@ export class Stop extends Procedure<Phase, VmPlace> {
     return this.enter('surveying', { type: 'survey' });
   }
 
-  /** An autostart VM that is off may be waiting to start on its last host, which a stop prevents. */
+  /** A VM that is off may be waiting to start again, which a stop prevents. */
   #lastRun(): { readonly owner: string; readonly epoch: number } | null {
-    const { log, hasAutostart } = this.known;
-    const history = hasAutostart(this.vm) ? log().histories.get(this.vm) : null;
-    return history && { owner: history.lastOwner, epoch: history.lastEpoch };
+    const { vm, known } = this;
+    const history = known.log().histories.get(vm);
+    if (history === null || !(known.hasAutostart(vm) || awaitsStop(vm, known))) return null;
+    const { lastOwner, lastEpoch } = history;
+    const isSettledHere = awaitsStop(vm, known) && trustsPeers(known) && !known.isLinked(lastOwner);
+    return { owner: isSettledHere ? known.self : lastOwner, epoch: lastEpoch };
   }
 
   #ask(): VmEffects<VmPlace> {

@@ -87,7 +87,12 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     if (known.log().get(vm)?.epoch !== this.#proof.epoch + 1) return this.fail(overtaken(vm));
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
-    return this.enter('booting', { ...bootAction(vm, spec.value, known), isChecked: true });
+    const boot = bootAction(vm, spec.value, known);
+    return this.enter('booting', {
+      ...boot,
+      isChecked: true,
+      failoverEpoch: this.#proof.epoch + 1,
+    });
   }
 
   /**

@@ -5,6 +5,7 @@ import { definedDisks } from '../../../src/actors/definitions/defined-disks.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import type { RunEnd } from '../../../src/protocols/ownership/wanted.ts';
 import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
 import type { LoggedDomain } from '../../../src/protocols/vms/domains/knowledge.ts';
 import type {
@@ -30,7 +31,8 @@ export class Scene {
   isShuttingDown = false;
   readonly records: Map<string, ReturnType<HostKnowledge['recordOf']>> = new Map();
   hasAutostart = false;
-  lostEpoch: number | null = null;
+  canFailOver = false;
+  readonly pendingEnds: Map<string, RunEnd> = new Map();
   diskHost: string | null = null;
   /** The hosts whose disks are out of date. */
   stale: string[] = [];
@@ -65,7 +67,10 @@ export class Scene {
     recordOf: (host) => this.records.get(host) ?? null,
     isDrained: (host) => this.drained.includes(host),
     hasAutostart: () => this.hasAutostart,
-    lostEpoch: () => this.lostEpoch,
+    canFailOver: () => this.canFailOver,
+    bootId: 'now',
+    pendingEnds: () => this.pendingEnds,
+    isOpening: () => false,
     hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
     specOf: (vm) => this.domains.get(vm)?.spec ?? null,

@@ -22,12 +22,10 @@ import {
 import { attempt } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
 import { acceptDomainSpec, type Definition } from '../../definitions/definition.ts';
-import type { Adoption } from '../adoption.ts';
 import type { KnowledgeParts } from '../knowledge.ts';
 import { HookList } from './hook-list.ts';
 
 export interface DomainParts extends KnowledgeParts {
-  readonly adoption: Adoption;
   readonly definitions: Shelf<Definition>;
   readonly refusalOfWriter: (vm: string, spec: DomainSpec) => DwcpError | null;
   readonly releaseGuest: (vm: string, done: Completion<void>) => void;

@@ -11,7 +11,8 @@ const STATE_KINDS = {
   outcomeUnknown: 'bad',
 };
 
-export function vmState({ state, movingTo, isUnconfirmed }) {
+export function vmState({ state, movingTo, isUnconfirmed, waitsFor }) {
+  if (waitsFor) return html`<span class="bad" title=${waitsFor}>should run</span>`;
   if (state === 'migrating') return `migrating to ${movingTo}`;
   const name = state === 'unreachable' ? 'host unreachable' : (STATE_NAMES[state] ?? state);
   return html`<span class=${STATE_KINDS[state] ?? ''}>${name}</span>${isUnconfirmed ? ', unconfirmed' : ''}`;

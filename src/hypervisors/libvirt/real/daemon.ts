@@ -76,6 +76,15 @@ const STATES: Readonly<Record<number, DomainState['state']>> = {
   3: 'paused',
   5: 'off',
 };
+/** By libvirt's reason for being off: shut down, destroyed, crashed, migrated, saved, reverted. */
+const HAS_CRASHED: Readonly<Record<number, boolean>> = {
+  1: false,
+  2: false,
+  3: true,
+  4: false,
+  5: false,
+  7: false,
+};
 const PAUSED_BY: Readonly<Record<number, DomainState['pausedBy']>> = {
   1: 'user',
   2: 'migration',
@@ -239,6 +248,8 @@ const readDomain = (reply: XdrReader): DomainId => reply.domain();
 
 function readState(reply: XdrReader): DomainState {
   const state = STATES[reply.int()] ?? 'other';
+  const hasCrashed = state === 'off' ? HAS_CRASHED[reply.int()] : undefined;
+  if (hasCrashed !== undefined) return { ...OFF, hasCrashed };
   return { state, pausedBy: state === 'paused' ? (PAUSED_BY[reply.int()] ?? 'other') : null };
 }
 

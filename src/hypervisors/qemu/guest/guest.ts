@@ -40,6 +40,7 @@ import { openOutgoing } from '../source/open.ts';
 import { Describer } from './describer.ts';
 import type { QemuGuestParts } from './parts.ts';
 import { Restorer } from './restorer.ts';
+import { ShutdownWatch } from './shutdown-watch.ts';
 
 export class QemuGuest implements Guest {
   readonly reference: GuestReference;
@@ -50,6 +51,7 @@ export class QemuGuest implements Guest {
   needs: GuestNeeds = { cpu: null, blocker: null };
   readonly #parts: QemuGuestParts;
   readonly #describer: Describer;
+  readonly #shutdown: ShutdownWatch;
   readonly #runState: RunState;
   readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
   readonly #reclaims: Completion<void>[] = [];
@@ -66,6 +68,7 @@ export class QemuGuest implements Guest {
     this.handover = new QemuHandover({ vm: reference.name, monitor: process, storage, clock });
     this.#parts = parts;
     this.#describer = new Describer(parts, this.settings);
+    this.#shutdown = new ShutdownWatch(process);
     this.#runState = new RunState(this.reference.name, process.pauseCause());
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
@@ -96,6 +99,10 @@ export class QemuGuest implements Guest {
     this.#onExit = listener;
     // An incoming VM's QEMU may exit before this listener is registered.
     if (this.#exit !== null) listener(this.#exit.error);
+  }
+
+  hasCrashed(done: Completion<boolean | null>): void {
+    this.#run(this.#shutdown.hasCrashed(this.#parts.clock), done);
   }
 
   state(done: Completion<GuestState>): void {

@@ -1,14 +1,15 @@
 /**
- * Restarts a VM that was defined with `--autostart` after its host has rebooted. It is an ordinary
+ * Restarts a VM on this host, if it should run and nobody has stopped it meanwhile. It is an ordinary
  * boot, so the VM gets a new ownership epoch from the log before its process starts.
  */
-import { bootAction, isAutostartWanted, refusalOfHost } from './boot.ts';
+import { bootAction, notWanted, refusalOfHost } from '../boot.ts';
 import {
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
   type VmEffects,
-} from './procedure.ts';
+} from '../procedure.ts';
+import { isRestartWanted } from './wanted.ts';
 
 type Phase = 'catchingUp' | 'booting';
 
@@ -19,8 +20,7 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
   ended: [],
 };
 
-/** Also succeeds if the VM is no longer to be started. */
-export class Autostart extends Procedure<Phase, void> {
+export class Restart extends Procedure<Phase, void> {
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
   }
@@ -31,12 +31,12 @@ export class Autostart extends Procedure<Phase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        if (!isAutostartWanted(vm, known)) return this.succeed();
+        if (!isRestartWanted(vm, known)) return this.fail(notWanted(vm));
         const closed = refusalOfHost(known);
         if (closed !== null) return this.fail(closed);
         const spec = known.bootSpec(vm, known.self);
         if (!spec.ok) return this.fail(spec.error);
-        return this.enter('booting', { ...bootAction(vm, spec.value, known), isAutostart: true });
+        return this.enter('booting', { ...bootAction(vm, spec.value, known), isRestart: true });
       }
       case 'booting':
         return this.succeed();

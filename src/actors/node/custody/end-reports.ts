@@ -1,0 +1,66 @@
+/**
+ * This host's reports of how its VMs ended, until the log has them. They are durable, because a VM
+ * may end without a quorum, or in a cluster whose data format has no wanted states yet.
+ */
+import type { Storage } from '../../../ports/storage.ts';
+import {
+  type Ending,
+  isEnding,
+  type RunEnd,
+  supersedes,
+} from '../../../protocols/ownership/wanted.ts';
+import { type Completion, succeeded } from '../../../util/errors.ts';
+import { readJson } from '../../../util/input/json.ts';
+
+const PREFIX = 'lost/';
+
+export class EndReports {
+  onAdded: (vm: string) => void = () => {};
+  readonly #host: string;
+  readonly #bootId: string;
+  readonly #storage: Storage;
+  readonly #pending = new Map<string, RunEnd>();
+
+  constructor(host: string, bootId: string, storage: Storage) {
+    this.#host = host;
+    this.#bootId = bootId;
+    this.#storage = storage;
+  }
+
+  get pending(): ReadonlyMap<string, RunEnd> {
+    return this.#pending;
+  }
+
+  /** Reads the reports of earlier agents. An unreadable one leaves its VM off. */
+  read(done: () => void): void {
+    this.#storage.list(PREFIX, (listed) => {
+      for (const { key, value } of listed.ok ? listed.value : []) {
+        const stored: Partial<RunEnd> = Object(readJson(new TextDecoder().decode(value)));
+        // Up to data format 3, only the boot id told whether an agent had seen the VM end.
+        const { epoch, bootId = null, ending = bootId === null ? 'hostDown' : 'shutDown' } = stored;
+        if (typeof epoch !== 'number' || !isEnding(ending)) continue;
+        this.#pending.set(key.slice(PREFIX.length), { host: this.#host, epoch, ending, bootId });
+      }
+      done();
+    });
+  }
+
+  /** If the report cannot be stored, it still counts until this agent stops. */
+  add(vm: string, epoch: number, ending: Ending, done: Completion<void> = () => {}): void {
+    const bootId = ending === 'hostDown' ? null : this.#bootId;
+    const end = { host: this.#host, epoch, ending, bootId };
+    if (!supersedes(end, this.#pending.get(vm) ?? null)) return done(succeeded(undefined));
+    this.#pending.set(vm, end);
+    this.#storage.put(PREFIX + vm, new TextEncoder().encode(JSON.stringify(end)), done);
+    this.onAdded(vm);
+  }
+
+  /** Keeps a later report of the VM. */
+  remove(vm: string, end: RunEnd, done: Completion<void>): void {
+    if (this.#pending.get(vm) !== end) return done(succeeded(undefined));
+    this.#storage.remove(PREFIX + vm, (removed) => {
+      if (removed.ok && this.#pending.get(vm) === end) this.#pending.delete(vm);
+      done(removed);
+    });
+  }
+}

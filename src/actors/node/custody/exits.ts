@@ -1,0 +1,24 @@
+/** Reports why the process of a managed VM has exited. */
+import { DwcpError } from '../../../util/errors.ts';
+import type { ManagedGuest } from '../managed-guest.ts';
+import { type NodeActorOptions, reportFault } from '../options.ts';
+
+export function reportExit(
+  { guest, epoch, isStopping }: ManagedGuest,
+  options: NodeActorOptions,
+): void {
+  const { name } = guest.reference;
+  const { ends } = options;
+  if (isStopping) return ends?.add(name, epoch, 'stopped');
+  const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
+  const hint =
+    'If the guest was not shut down on purpose, check its log and the kernel log. See whether it is restarted with: dwcp vm list --all';
+  reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
+  if (!ends) return;
+  // The hypervisor needs a moment to tell. Until then, nothing may restart the VM.
+  ends.add(name, epoch, guest.hasCrashed === undefined ? 'crashed' : 'shutDown');
+  guest.hasCrashed?.((crashed) => {
+    if (!crashed.ok || crashed.value === null) ends.add(name, epoch, 'unexplained');
+    else if (crashed.value) ends.add(name, epoch, 'crashed');
+  });
+}

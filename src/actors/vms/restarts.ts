@@ -1,0 +1,135 @@
+/** The actor that brings this host's reports of ended VMs into the log, and runs `RestartLoop`. */
+import type { Ownership } from '../../ports/group/ownership.ts';
+import { isCurrent, type RunEnd } from '../../protocols/ownership/wanted.ts';
+import type { HostKnowledge, VmCore } from '../../protocols/vms/procedure.ts';
+import {
+  CRASHES_MAX,
+  type LoopEffect,
+  RestartLoop,
+  type Tried,
+} from '../../protocols/vms/restart/loop.ts';
+import { Restart } from '../../protocols/vms/restart/restart.ts';
+import { Start } from '../../protocols/vms/start.ts';
+import type { Completion } from '../../util/errors.ts';
+import { nextBeatUs } from '../host/beat.ts';
+import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { EndReports } from '../node/custody/end-reports.ts';
+import type { NodeView } from '../view/view.ts';
+import type { FencingParts } from './fencing.ts';
+
+export interface RestartParts extends Pick<FencingParts, 'warn' | 'showObstacle'> {
+  readonly known: HostKnowledge;
+  readonly ends: EndReports;
+  readonly ownership: Ownership;
+  readonly view: NodeView;
+  readonly run: (core: VmCore<unknown>, done: Completion<unknown>) => void;
+}
+
+export type RestartMessage =
+  | Tried
+  | { readonly type: 'poll' }
+  | { readonly type: 'reported'; readonly vm: string; readonly isDone: boolean };
+
+type Context = ActorContext<RestartMessage>;
+
+const POLL_EVERY_US = 1_000_000;
+const REPORTS_AT_ONCE = 32;
+
+export function restartActor(parts: RestartParts): SpawnOptions<Restarts, RestartMessage> {
+  return {
+    name: 'restarts',
+    // One waiting poll serves for all.
+    mailboxLimit: 1,
+    initialState: (context) => new Restarts(parts, context),
+    behavior: (actor, message, context) => {
+      actor.receive(message, context);
+      return actor;
+    },
+  };
+}
+
+class Restarts {
+  readonly #parts: RestartParts;
+  readonly #loop: RestartLoop;
+  readonly #reporting = new Set<string>();
+
+  constructor(parts: RestartParts, context: Context) {
+    this.#parts = parts;
+    this.#loop = new RestartLoop(parts.known, context.nowUs());
+    parts.view.restartObstacles = this.#loop.obstacles;
+    parts.ends.onAdded = context.listener<string>(() => ({ type: 'poll' }));
+    pollLater(context);
+  }
+
+  receive(message: RestartMessage, context: Context): void {
+    if (message.type === 'reported') {
+      this.#reporting.delete(message.vm);
+      return message.isDone ? this.#reportAll(context) : undefined;
+    }
+    if (message.type === 'poll') {
+      pollLater(context);
+      // While the log is being replayed, definitions and stops may still be missing.
+      if (this.#parts.ownership.hasCaughtUp?.() === false) return;
+      this.#reportAll(context);
+    }
+    for (const effect of this.#loop.step({ ...message, nowUs: context.nowUs() }))
+      this.#perform(effect, context);
+  }
+
+  #reportAll(context: Context): void {
+    for (const [vm, end] of this.#parts.ends.pending) {
+      if (this.#reporting.size < REPORTS_AT_ONCE && !this.#reporting.has(vm))
+        this.#report(vm, end, context);
+    }
+  }
+
+  #report(vm: string, end: RunEnd, context: Context): void {
+    const { known, ends, ownership } = this.#parts;
+    const log = known.log();
+    const matters = known.isDefined(vm) && isCurrent(end, log.histories.get(vm));
+    // Before data format 4 the report stays here, and a VM without one stays off.
+    const isOver = end.ending === 'stopped' && log.get(vm) === null;
+    if (matters && !log.upgrade.isLatest && !isOver) return;
+    this.#reporting.add(vm);
+    const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
+    if (!matters || !log.upgrade.isLatest) return context.effect(() => ends.remove(vm, end, done));
+    const answered: Completion<unknown> = (answer) =>
+      answer.ok ? ends.remove(vm, end, done) : done(answer);
+    context.effect(() => ownership.propose({ type: 'ended', vm, ...end }, null, answered));
+  }
+
+  #perform(effect: LoopEffect, context: Context): void {
+    const { known, ends, warn, showObstacle } = this.#parts;
+    const { vm } = effect;
+    switch (effect.type) {
+      case 'restartHere':
+        return this.#try(new Restart(vm, known), () => known.self, context);
+      case 'restartElsewhere': {
+        const start = new Start(vm, undefined, known, effect.failedOn);
+        return this.#try(start, () => start.bootedOn, context);
+      }
+      case 'giveUp':
+        return context.effect(() => {
+          ends.add(vm, effect.epoch, 'crashLoop');
+          warn({ vm }, `it has crashed ${CRASHES_MAX} times in a row, and is not restarted again`);
+        });
+      case 'waits':
+        return context.effect(() => {
+          const { message, hint } = effect.error;
+          warn({ vm, hint }, `its restart failed and will be retried: ${message}`);
+          showObstacle(vm, message);
+        });
+    }
+  }
+
+  #try(core: VmCore<unknown>, host: () => string | null, context: Context): void {
+    const tried = context.completion<unknown>((outcome) => {
+      return { type: 'tried', vm: core.vm, host: host(), error: outcome.ok ? null : outcome.error };
+    });
+    context.effect(() => this.#parts.run(core, tried));
+  }
+}
+
+function pollLater(context: Context): void {
+  context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_EVERY_US), { type: 'poll' });
+}

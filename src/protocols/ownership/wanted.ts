@@ -1,0 +1,140 @@
+/**
+ * The wanted state of each defined VM, apart from its owner. A VM that has started should run, until
+ * an operator or its guest ends it. So the log keeps how the VM's last run ended, and what keeps
+ * the next from starting. The table exists from data format 4 on.
+ */
+import type { ByteReader, ByteWriter } from './bytes.ts';
+import type { VmHistory } from './history/types.ts';
+import type { OwnershipRefusal } from './types.ts';
+
+/** Of two reports about one run, the later in this list counts. The index is the encoded byte. */
+const ENDINGS = [
+  /** A failover took the VM from its fenced host. The epoch is the one in which it is to start. */
+  'fenced',
+  /** It ended with its host, or while no agent watched it. */
+  'hostDown',
+  /** Its guest powered off, or somebody ended it through its hypervisor. */
+  'shutDown',
+  /** Its hypervisor could not say whether it shut down or crashed. */
+  'unexplained',
+  'crashed',
+  /** It crashed too often to be restarted again. */
+  'crashLoop',
+  /** An operator stopped or released it. */
+  'stopped',
+] as const;
+
+export type Ending = (typeof ENDINGS)[number];
+
+export interface RunEnd {
+  readonly host: string;
+  readonly epoch: number;
+  readonly ending: Ending;
+  /** The boot of `host` in which the run ended, if that is known. */
+  readonly bootId: string | null;
+}
+
+export type WantedCommand =
+  | ({ readonly type: 'ended'; readonly vm: string } & RunEnd)
+  /** Tells every host's status why the VM has not started. */
+  | {
+      readonly type: 'waits';
+      readonly vm: string;
+      readonly host: string;
+      readonly obstacle: string;
+    };
+
+export function isEnding(value: unknown): value is Ending {
+  return ENDINGS.includes(value as Ending);
+}
+
+export function supersedes(end: RunEnd, known: RunEnd | null): boolean {
+  if (known === null) return true;
+  return (
+    (end.epoch - known.epoch || ENDINGS.indexOf(end.ending) - ENDINGS.indexOf(known.ending)) > 0
+  );
+}
+
+/** False if the VM has run since, or another host has taken it. A stop counts from any host. */
+export function isCurrent(end: RunEnd, history: VmHistory | null): boolean {
+  if (history === null || end.epoch > history.lastEpoch || hasRunSince(end, history.ranEpoch))
+    return false;
+  return end.ending === 'stopped' || end.host === history.lastOwner;
+}
+
+function hasRunSince({ epoch, ending }: RunEnd, ranEpoch: number): boolean {
+  return ending === 'fenced' ? ranEpoch >= epoch : ranEpoch > epoch;
+}
+
+export class WantedStates {
+  #ends = new Map<string, RunEnd>();
+  #obstacles = new Map<string, string>();
+
+  /** The defined VMs that have ended, and have not run since. */
+  get ends(): ReadonlyMap<string, RunEnd> {
+    return this.#ends;
+  }
+
+  get obstacles(): ReadonlyMap<string, string> {
+    return this.#obstacles;
+  }
+
+  /** Unless `trustsHosts`, only the VM's own host may speak of it. Returns null on success. */
+  apply(
+    command: WantedCommand,
+    history: VmHistory | null,
+    trustsHosts: boolean,
+  ): OwnershipRefusal | null {
+    const { vm, host } = command;
+    const known = this.#ends.get(vm) ?? null;
+    if (!trustsHosts && host !== history?.lastOwner && host !== known?.host) return 'otherOwner';
+    if (command.type === 'waits') {
+      this.#obstacles.set(vm, command.obstacle);
+      return null;
+    }
+    if (!isCurrent(command, history)) return 'otherEpoch';
+    if (!supersedes(command, known)) return null;
+    const { epoch, ending, bootId } = command;
+    this.#ends.set(vm, { host, epoch, ending, bootId });
+    this.#obstacles.delete(vm);
+    return null;
+  }
+
+  ran(vm: string, ranEpoch: number): void {
+    const end = this.#ends.get(vm);
+    if (end === undefined || hasRunSince(end, ranEpoch)) this.forget(vm);
+  }
+
+  forget(vm: string): void {
+    this.#ends.delete(vm);
+    this.#obstacles.delete(vm);
+  }
+
+  write(writer: ByteWriter): void {
+    writer.list([...this.#ends], ([vm, end]) => writeEnd(writer.name(vm), end));
+    writer.list([...this.#obstacles], ([vm, obstacle]) => writer.name(vm).text(obstacle));
+  }
+
+  /** `reader` is null for a snapshot of an earlier format. */
+  read(reader: ByteReader | null): void {
+    this.#ends = new Map(reader?.list(() => [reader.name(), readEnd(reader)]));
+    this.#obstacles = new Map(reader?.list(() => [reader.name(), reader.name()]));
+  }
+}
+
+export function writeEnd(writer: ByteWriter, { host, epoch, ending, bootId }: RunEnd): ByteWriter {
+  return writer
+    .name(host)
+    .number(epoch)
+    .byte(ENDINGS.indexOf(ending))
+    .name(bootId ?? '');
+}
+
+export function readEnd(reader: ByteReader): RunEnd {
+  return {
+    host: reader.name(),
+    epoch: reader.number(),
+    ending: ENDINGS[reader.byte()] ?? reader.damaged('stopped'),
+    bootId: reader.name() || null,
+  };
+}

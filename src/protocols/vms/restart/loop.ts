@@ -1,0 +1,160 @@
+/**
+ * The loop that works towards the wanted states, one VM at a time. The host on which a VM ended
+ * restarts it, or the leader if that host is gone. Each attempt is an ordinary start, so the log
+ * refuses it while the VM's last process may still exist.
+ */
+import type { DwcpError } from '../../../util/errors.ts';
+import type { RunEnd } from '../../ownership/wanted.ts';
+import { Phases, type Transitions } from '../../phases.ts';
+import type { HostKnowledge } from '../procedure.ts';
+import { endedVms, isRestartWanted, lastEnd, mayRestartElsewhere } from './wanted.ts';
+
+export interface Tried {
+  readonly type: 'tried';
+  readonly vm: string;
+  /** Null if no host was found. */
+  readonly host: string | null;
+  readonly error: DwcpError | null;
+}
+
+export type LoopInput = { readonly nowUs: number } & ({ readonly type: 'poll' } | Tried);
+
+export type LoopEffect =
+  /** Both restarts are answered by `tried`. */
+  | { readonly type: 'restartHere'; readonly vm: string }
+  | { readonly type: 'restartElsewhere'; readonly vm: string; readonly failedOn: readonly string[] }
+  | { readonly type: 'giveUp'; readonly vm: string; readonly epoch: number }
+  | { readonly type: 'waits'; readonly vm: string; readonly error: DwcpError };
+
+interface Attempts {
+  readonly end: RunEnd;
+  dueUs: number;
+  pauseUs: number;
+  /** The hosts that could not boot the VM in this round. */
+  failedOn: readonly string[];
+}
+
+type Phase = 'meeting' | 'idle' | 'trying';
+
+const TRANSITIONS: Transitions<Phase> = { meeting: ['idle'], idle: ['trying'], trying: ['idle'] };
+
+export const CRASHES_MAX = 5;
+const CRASHES_WITHIN_US = 600_000_000;
+const PAUSE_US = 1_000_000;
+const PAUSE_MAX_US = 30_000_000;
+const MOUNT_PAUSE_MAX_US = 5_000_000;
+const MEET_HOSTS_US = 15_000_000;
+
+export class RestartLoop {
+  readonly #known: HostKnowledge;
+  readonly #startedUs: number;
+  readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'meeting');
+  readonly #attempts = new Map<string, Attempts>();
+  readonly #obstacles = new Map<string, DwcpError>();
+  #crashes: { readonly vm: string; readonly epoch: number; readonly atUs: number }[] = [];
+
+  constructor(known: HostKnowledge, nowUs: number) {
+    this.#known = known;
+    this.#startedUs = nowUs;
+  }
+
+  /** The last failure of each VM that this host is trying to restart. */
+  get obstacles(): ReadonlyMap<string, DwcpError> {
+    return this.#obstacles;
+  }
+
+  step(input: LoopInput): readonly LoopEffect[] {
+    const { nowUs } = input;
+    if (this.#phases.is('meeting') && this.#hasMetHosts(nowUs)) this.#phases.enter('idle');
+    const givenUp = this.#review(nowUs);
+    const failures = input.type === 'tried' ? this.#tried(input, nowUs) : [];
+    return [...givenUp, ...failures, ...this.#next(nowUs)];
+  }
+
+  /**
+   * Hosts that missed a forced recovery and return together may have their old quorum. The wait
+   * lets them reach a survivor, which stops them, before they start a VM that now runs there.
+   */
+  #hasMetHosts(nowUs: number): boolean {
+    const { self, log, isLinked } = this.#known;
+    const isMet = ({ host }: { readonly host: string }): boolean => host === self || isLinked(host);
+    return nowUs - this.#startedUs >= MEET_HOSTS_US || log().hosts.list().every(isMet);
+  }
+
+  #review(nowUs: number): readonly LoopEffect[] {
+    for (const [vm, { end }] of this.#attempts) {
+      if (this.#ownEnd(vm)?.epoch === end.epoch) continue;
+      this.#attempts.delete(vm);
+      this.#obstacles.delete(vm);
+    }
+    return endedVms(this.#known).flatMap((vm) => {
+      const end = this.#attempts.has(vm) ? null : this.#ownEnd(vm);
+      return end === null ? [] : this.#schedule(vm, end, nowUs);
+    });
+  }
+
+  /** The end of the VM's last run, if it is up to this host to restart it. */
+  #ownEnd(vm: string): RunEnd | null {
+    const known = this.#known;
+    const end = isRestartWanted(vm, known) && !known.hasProcess(vm) ? lastEnd(vm, known) : null;
+    if (end === null || end.host === known.self) return end;
+    const dead = known.deadHosts();
+    const isOrphan = dead.includes(end.host) || !known.log().hosts.has(end.host);
+    // A VM that a dead host still owns needs fencing first.
+    const isFree = !dead.includes(known.log().get(vm)?.owner ?? '');
+    const leads = known.group().leader === known.self;
+    return isOrphan && isFree && leads && mayRestartElsewhere(vm, known) ? end : null;
+  }
+
+  #schedule(vm: string, end: RunEnd, nowUs: number): readonly LoopEffect[] {
+    const { epoch, ending, host } = end;
+    const isOwnCrash = ending === 'crashed' && host === this.#known.self;
+    const crashes = isOwnCrash ? this.#countCrash(vm, epoch, nowUs) : 0;
+    if (crashes >= CRASHES_MAX) {
+      this.#crashes = this.#crashes.filter((crash) => crash.vm !== vm);
+      return [{ type: 'giveUp', vm, epoch }];
+    }
+    const dueUs = nowUs + (crashes === 0 ? 0 : PAUSE_US * 2 ** (crashes - 1));
+    this.#attempts.set(vm, { end, dueUs, pauseUs: PAUSE_US, failedOn: [] });
+    return [];
+  }
+
+  #countCrash(vm: string, epoch: number, nowUs: number): number {
+    const recent = this.#crashes.filter(({ atUs }) => nowUs - atUs < CRASHES_WITHIN_US);
+    const isNew = !recent.some((crash) => crash.vm === vm && crash.epoch === epoch);
+    this.#crashes = isNew ? [...recent, { vm, epoch, atUs: nowUs }] : recent;
+    return this.#crashes.filter((crash) => crash.vm === vm).length;
+  }
+
+  #next(nowUs: number): readonly LoopEffect[] {
+    const known = this.#known;
+    if (!this.#phases.is('idle') || known.isShuttingDown()) return [];
+    // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
+    const [first] = [...this.#attempts]
+      .filter(([vm, { dueUs }]) => dueUs <= nowUs && !known.isOpening(vm))
+      .sort(([, a], [, b]) => a.dueUs - b.dueUs);
+    if (first === undefined) return [];
+    const [vm, { end, failedOn }] = first;
+    this.#phases.enter('trying');
+    const staysHere =
+      end.host === known.self && (failedOn.length === 0 || !mayRestartElsewhere(vm, known));
+    return [staysHere ? { type: 'restartHere', vm } : { type: 'restartElsewhere', vm, failedOn }];
+  }
+
+  #tried({ vm, host, error }: Tried, nowUs: number): readonly LoopEffect[] {
+    this.#phases.enter('idle');
+    const attempts = this.#attempts.get(vm);
+    if (attempts === undefined) return [];
+    const isRoundOver = host === null && attempts.failedOn.length > 0;
+    attempts.failedOn =
+      host === null || error === null ? [] : [...new Set([...attempts.failedOn, host])];
+    // That every host has had its turn says less than the last host's failure.
+    if (isRoundOver) return [];
+    const pauseMaxUs = error?.code === 'ERR_DWCP_NOT_MOUNTED' ? MOUNT_PAUSE_MAX_US : PAUSE_MAX_US;
+    attempts.pauseUs = Math.min(pauseMaxUs, 2 * attempts.pauseUs);
+    attempts.dueUs = Math.max(attempts.dueUs, nowUs + attempts.pauseUs);
+    if (error === null || error.message === this.#obstacles.get(vm)?.message) return [];
+    this.#obstacles.set(vm, error);
+    return [{ type: 'waits', vm, error }];
+  }
+}

@@ -1,0 +1,96 @@
+/** Which VMs should run and do not, and which of those dwcp may start by itself. */
+import type { WaitingVm } from '../../../ports/vms.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import { type Ending, isCurrent, type RunEnd, supersedes } from '../../ownership/wanted.ts';
+import type { HostKnowledge } from '../procedure.ts';
+
+/** After any other ending, only autostart starts the VM again, at its host's next boot. */
+const RESTARTED: ReadonlySet<Ending> = new Set(['fenced', 'hostDown', 'crashed']);
+
+const CAUSES: Readonly<Partial<Record<Ending, string>>> = {
+  fenced: 'it is failing over to',
+  hostDown: 'it went down with',
+  unexplained: 'it shut down or crashed on',
+  crashed: 'it crashed on',
+  crashLoop: 'it keeps crashing on',
+};
+
+/** How the VM's last run ended. Null if it has run since. */
+export function lastEnd(vm: string, { log, pendingEnds }: HostKnowledge): RunEnd | null {
+  const logged = log().wanted.ends.get(vm) ?? null;
+  const own = pendingEnds().get(vm);
+  return own && isCurrent(own, log().histories.get(vm)) && supersedes(own, logged) ? own : logged;
+}
+
+export function endedVms({ log, pendingEnds }: HostKnowledge): readonly string[] {
+  return [...new Set([...log().wanted.ends.keys(), ...pendingEnds().keys()])];
+}
+
+export function isRestartWanted(vm: string, known: HostKnowledge): boolean {
+  const end = lastEnd(vm, known);
+  if (end === null || end.ending === 'stopped') return false;
+  const isAutostart = end.host === known.self && known.hasAutostart(vm);
+  if (RESTARTED.has(end.ending)) return isAutostart || known.canFailOver(vm);
+  return isAutostart && end.bootId !== known.bootId;
+}
+
+/** Whether any host may restart the VM. Others learn that it should run only from the log. */
+export function mayRestartElsewhere(vm: string, known: HostKnowledge): boolean {
+  const logged = known.log().wanted.ends.get(vm);
+  const trustsPeers = known.log().charter.era.engine === 'raft';
+  return (
+    logged !== undefined && RESTARTED.has(logged.ending) && trustsPeers && known.canFailOver(vm)
+  );
+}
+
+/** Whether the VM has ended, but `dwcp vm stop` would still change its wanted state. */
+export function awaitsStop(vm: string, known: HostKnowledge): boolean {
+  const ending = lastEnd(vm, known)?.ending ?? 'stopped';
+  return ending === 'shutDown'
+    ? known.hasAutostart(vm)
+    : ending !== 'stopped' && known.isDefined(vm);
+}
+
+/** `ownObstacles` are why this host's restarts failed, which the log has later and shortened. */
+export function waitingVms(
+  known: HostKnowledge,
+  ownObstacles: ReadonlyMap<string, Error>,
+): readonly WaitingVm[] {
+  const log = known.log();
+  const dead = new Set(known.deadHosts());
+  const vms = new Set([...endedVms(known), ...log.list().map(({ vm }) => vm)]);
+  return [...vms].sort().flatMap((vm) => {
+    if (!known.isDefined(vm) || known.hasProcess(vm)) return [];
+    const obstacle = ownObstacles.get(vm)?.message ?? log.wanted.obstacles.get(vm) ?? null;
+    const waitsFor = whyOff(vm, obstacle, dead, known);
+    return waitsFor === null ? [] : { vm, waitsFor };
+  });
+}
+
+function whyOff(
+  vm: string,
+  obstacle: string | null,
+  dead: ReadonlySet<string>,
+  known: HostKnowledge,
+): string | null {
+  const entry = known.log().get(vm);
+  const end = lastEnd(vm, known);
+  const start = `dwcp vm start ${shellQuote(vm)}`;
+  if (end?.ending === 'stopped') return null;
+  if (obstacle !== null && (end !== null || dead.has(entry?.owner ?? ''))) return obstacle;
+  if (end === null) {
+    const isClaimed = entry?.by.type === 'claimed' && entry.by.operator === 'fencing';
+    const hasNotRun =
+      isClaimed && (known.log().histories.get(vm)?.ranEpoch ?? entry.epoch) < entry.epoch;
+    return hasNotRun
+      ? `its failover to ${entry.owner} has not finished; if that lasts: ${start}`
+      : null;
+  }
+  const cause = CAUSES[end.ending];
+  if (cause === undefined) return null;
+  const isCovered = RESTARTED.has(end.ending) && (known.hasAutostart(vm) || known.canFailOver(vm));
+  const next = isCovered
+    ? 'a restart follows'
+    : `run "${start}", or "dwcp vm stop" to leave it off`;
+  return `${cause} ${end.host}; ${next}`;
+}

@@ -1,0 +1,195 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
+import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
+import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
+import { Define } from '../../../src/protocols/vms/define.ts';
+import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
+import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
+import { isRestartWanted, waitingVms } from '../../../src/protocols/vms/restart/wanted.ts';
+import { procedureFor } from '../../../src/protocols/vms/serve.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import { BEGIN, DONE, Scene, SPEC, shown, steps } from './scene.ts';
+
+const SECOND = 1_000_000;
+const UPGRADE = { type: 'upgrade', host: 'a', identity: 'a'.repeat(32) } as const;
+const DEFINITION = { type: 'put', host: 'a', key: `${DEFINITION_PREFIX}x` } as const;
+const error = new DwcpError('ERR_DWCP_GUEST_FAILED', 'its image is locked');
+
+/** The VM x has autostart, and has ended. */
+function ended(ending: Ending, host = 'a', bootId = 'now'): Scene {
+  const scene = Object.assign(new Scene(), { hasAutostart: true });
+  scene.log.apply(UPGRADE);
+  scene.log.apply({ ...DEFINITION, revision: 0, text: '{}' });
+  assert.ok(report(scene, run(scene, host), ending, host, bootId));
+  return scene;
+}
+
+function run({ log }: Scene, host: string, boots = true): number {
+  const epoch = log.apply({ type: 'register', vm: 'x', host }).vm?.epoch ?? assert.fail();
+  if (boots) assert.ok(log.apply({ type: 'ran', vm: 'x', host, epoch, images: [] }).ok);
+  assert.ok(log.apply({ type: 'unregister', vm: 'x', host, epoch }).ok);
+  return epoch;
+}
+
+function report({ log }: Scene, epoch: number, ending: Ending, host = 'a', bootId = 'now') {
+  const command = { type: 'ended', vm: 'x', host, epoch, ending, bootId } as const;
+  assert.deepEqual(decodeCommand(encodeCommand(command)), command);
+  return log.apply(command).ok;
+}
+
+const isWanted = ({ known }: Scene) => isRestartWanted('x', known);
+const waitsFor = ({ known }: Scene) => waitingVms(known, new Map())[0]?.waitsFor ?? '';
+
+test('a crash restarts a VM at once, a shutdown at the next boot, and a stop never', () => {
+  const endings = [
+    'crashed',
+    'hostDown',
+    'shutDown',
+    'unexplained',
+    'crashLoop',
+    'stopped',
+  ] as const;
+  const restarted = (bootId: string) =>
+    endings.filter((each) => isWanted(ended(each, 'a', bootId)));
+  assert.deepEqual(restarted('now'), ['crashed', 'hostDown']);
+  assert.deepEqual(restarted('earlier'), endings.slice(0, -1));
+  assert.deepEqual(
+    endings.filter((each) => waitsFor(ended(each)) === ''),
+    ['shutDown', 'stopped'],
+  );
+});
+
+test('a VM without autostart or fencing stays off, and is shown', () => {
+  const scene = Object.assign(ended('crashed'), { hasAutostart: false });
+  assert.ok(!isWanted(scene));
+  assert.match(waitsFor(scene), /crashed on a; run "dwcp vm start x"/);
+});
+
+test('the wanted state outlasts failed starts and a snapshot of the log', () => {
+  const scene = ended('crashed');
+  run(scene, 'c', false);
+  scene.log.apply({ type: 'waits', vm: 'x', host: 'c', obstacle: error.message });
+  const copy = Object.assign(new Scene(), { hasAutostart: true });
+  copy.log.restore(scene.log.encode());
+  assert.deepEqual([isWanted(copy), waitsFor(copy)], [true, error.message]);
+});
+
+test('a later run, a stop, a claim or the removal of the definition ends it, despite a late report', () => {
+  const changes = [
+    (scene: Scene) => run(scene, 'a'),
+    (scene: Scene) => run(scene, 'b'),
+    (scene: Scene) => report(scene, 1, 'stopped', 'c'),
+    ({ log }: Scene) => log.apply({ ...DEFINITION, revision: 1, text: null }),
+    ({ log }: Scene) => {
+      log.apply({ type: 'register', vm: 'x', host: 'a' });
+      log.apply({ type: 'claim', vm: 'x', host: 'c', epoch: 2, operator: 'eve' });
+    },
+  ];
+  for (const change of changes) {
+    const scene = ended('crashed');
+    change(scene);
+    report(scene, 1, 'crashed');
+    assert.ok(!isWanted(scene), String(change));
+  }
+});
+
+test("under PBFT only a VM's own host may change its wanted state", () => {
+  const { log } = ended('crashed');
+  const stop = { type: 'ended', vm: 'x', epoch: 1, ending: 'stopped', bootId: null } as const;
+  const by = (host: string) => log.wanted.apply({ ...stop, host }, log.histories.get('x'), false);
+  assert.deepEqual([by('c'), by('a')], ['otherOwner', null]);
+});
+
+test('a stop is logged first, and also ends a restart in progress', () => {
+  const scene = ended('hostDown');
+  const boot = { ...bootAction('x', SPEC, scene.known), isRestart: true } as const;
+  assert.equal(refusalToOpen('x', boot, scene.known), null);
+  const stop = procedureFor({ type: 'stop', vm: 'x', force: false }, scene.known);
+  assert.deepEqual(steps(stop, BEGIN, DONE), ['catchUp', 'noteStop']);
+  scene.pendingEnds.set('x', { host: 'a', epoch: 1, ending: 'stopped', bootId: null });
+  assert.match(refusalToOpen('x', boot, scene.known)?.message ?? '', /stopped/);
+  assert.deepEqual(steps(stop, DONE, DONE), ['ended', 'unregister']);
+});
+
+test('with fencing a restart tries other hosts and backs off, while autostart keeps its host', () => {
+  const attempts = (canFailOver: boolean) => {
+    const loop = new RestartLoop(Object.assign(ended('hostDown'), { canFailOver }).known, 0);
+    const made: string[] = [];
+    for (let nowUs = 0; nowUs <= 90 * SECOND; nowUs += SECOND) {
+      for (let [next] = loop.step({ type: 'poll', nowUs }); next && next.type !== 'waits'; ) {
+        const failedOn = next.type === 'restartElsewhere' ? next.failedOn : [];
+        const host = ['a', 'c'].find((each) => !failedOn.includes(each)) ?? null;
+        if (host !== null) made.push(`${host}${nowUs / SECOND}`);
+        [next] = loop.step({ type: 'tried', vm: 'x', host, error, nowUs });
+      }
+    }
+    return made.join(' ');
+  };
+  assert.equal(attempts(true), 'a0 c2 a6 c14 a30 c60 a90');
+  assert.equal(attempts(false), 'a0 a2 a6 a14 a30 a60 a90');
+});
+
+test('only the leader restarts the VM of a dead host, and only one that fencing covers', () => {
+  const first = (change: Partial<Scene>) => {
+    const { known } = Object.assign(ended('crashed', 'b'), { canFailOver: true }, change);
+    return new RestartLoop(known, 0).step({ type: 'poll', nowUs: 0 })[0]?.type;
+  };
+  assert.equal(first({}), 'restartElsewhere');
+  for (const change of [{ leader: 'c' }, { dead: [] }, { canFailOver: false }])
+    assert.equal(first(change), undefined);
+});
+
+test('the fifth crash within ten minutes is the last, and rarer crashes never are', () => {
+  const restarts = (everyUs: number) => {
+    const scene = ended('crashed');
+    const loop = new RestartLoop(scene.known, 0);
+    for (let count = 0; count < 10; count += 1) {
+      if (loop.step({ type: 'poll', nowUs: count * everyUs })[0]?.type === 'giveUp') return count;
+      const nowUs = count * everyUs + 10 * SECOND;
+      assert.equal(loop.step({ type: 'poll', nowUs })[0]?.type, 'restartHere');
+      const epoch = run(scene, 'a');
+      loop.step({ type: 'tried', vm: 'x', host: 'a', error: null, nowUs });
+      report(scene, epoch, 'crashed');
+    }
+    return 'unlimited';
+  };
+  assert.deepEqual([restarts(60 * SECOND), restarts(200 * SECOND)], [4, 'unlimited']);
+});
+
+test('a drained host boots nothing, even if the drain came during the start', () => {
+  const scene = ended('hostDown');
+  const boot = bootAction('x', SPEC, scene.known);
+  scene.drained = ['a'];
+  assert.deepEqual(steps(new Restart('x', scene.known), BEGIN, DONE), [
+    'catchUp',
+    'ERR_DWCP_PLACEMENT',
+  ]);
+  assert.match(refusalToOpen('x', boot, scene.known)?.hint ?? '', /dwcp host restore a/);
+});
+
+test('the log takes wanted states only once every host supports data format 4', () => {
+  const log = new OwnershipMachine({ initialVoters: ['a', 'b'] });
+  const latest = nonceOf('0'.repeat(16), '1');
+  const older = latest.replace('.v4', '');
+  const begin = (host: string, bootCount: number, nonce: string) =>
+    log.apply({ type: 'begin', host, bootCount, nonce }).ok;
+  const takes = () => log.knows({ type: 'waits', vm: 'x', host: 'a', obstacle: '' });
+  assert.ok(begin('a', 1, latest) && begin('b', 1, older) && log.apply(UPGRADE).ok);
+  assert.deepEqual([log.isUpgraded, takes(), log.upgrade.waitsFor()], [true, false, ['b']]);
+  assert.ok(begin('b', 2, latest) && !takes());
+  log.apply({ ...UPGRADE, identity: 'b'.repeat(32) });
+  assert.deepEqual(
+    [takes(), log.upgrade.identity, begin('b', 3, older)],
+    [true, UPGRADE.identity, false],
+  );
+});
+
+test('autostart is refused while a host may run an older release', () => {
+  const define = new Define('x', SPEC, new Scene().known, true);
+  define.step(BEGIN);
+  assert.equal(shown(define.step(DONE)), 'ERR_DWCP_UNSUPPORTED');
+});
