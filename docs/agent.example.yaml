@@ -32,6 +32,8 @@ fencing:
   afterMs: 120000
   timeoutMs: 60000
   shutdownMs: 600000
+  hosts: {}
+  monitorMs: 3600000
 
 shutdown:
   vms: stop

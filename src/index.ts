@@ -121,6 +121,7 @@ export type { NetworkSettings, QemuAllowed, QemuBinary } from './ports/vmm/host.
 export type {
   DefinedVm,
   DefineOptions,
+  FenceDevice,
   Fencing,
   StopOptions,
   VmPlace,

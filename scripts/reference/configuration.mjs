@@ -89,12 +89,15 @@ const SECTIONS = {
       'Capacity of all links of this host together. Plans use 90 % of it.',
     'placement.reserve': "Keep failover capacity for this host's VMs on other hosts.",
     'fencing.command':
-      'Powers off a dead host, such as `[/etc/dwcp/power-off, "@HOST@"]`. Without it, no VM is restarted automatically.',
+      'Powers off a dead host, such as `[/etc/dwcp/power-off, "@HOST@"]`. Without it or `fencing.hosts`, no VM fails over.',
     'fencing.afterMs':
       'Fence a host whose agent is unreachable for this long, even if its VMs still run.',
     'fencing.timeoutMs': 'Time limit for the command.',
     'fencing.shutdownMs':
       'Do not fence a host for this long after it last announced a shutdown or reboot.',
+    'fencing.hosts':
+      'The fence agent of each host, with its options. For these hosts it replaces the command.',
+    'fencing.monitorMs': 'Test each fence agent this often. 0 never does.',
     'shutdown.vms':
       'What happens to VMs when the host shuts down. With `migrate`, those that cannot migrate are shut down.',
     'shutdown.timeoutMs':

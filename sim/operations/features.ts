@@ -9,6 +9,8 @@ const SHARES = {
   pbft: 25,
   hostsWithoutVote: 50,
   fencing: 45,
+  /** The second host's fencing command always fails. */
+  unreachableSwitch: 30,
   rules: 30,
   sharedDisk: 50,
   localDisk: 45,

@@ -1,6 +1,6 @@
 /** Turns a zod issue into a message with the key's path, the wrong value and the allowed values. */
 import { z } from 'zod';
-import { shown } from '../util/input/form.ts';
+import { complaintAbout } from '../util/input/form.ts';
 
 export interface ConfigIssue {
   readonly message: string;
@@ -24,7 +24,8 @@ export function explainIssue(
   const value = issue.path.reduce<unknown>((level, key) => {
     return (level as Readonly<Record<PropertyKey, unknown>> | undefined)?.[key];
   }, document);
-  const message = value === undefined ? `${path} is missing` : `${path} cannot be ${shown(value)}`;
+  const isSecret = issue.code === 'custom' && issue.params?.['isSecret'] === true;
+  const message = complaintAbout(path, value, isSecret);
   return { message, hint: `${path} must be ${allowedBy(issue)}.` };
 }
 

@@ -189,6 +189,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       afterMs: of(FENCING.afterMs).default(NO_FENCING.afterMs),
       timeoutMs: of(FENCING.timeoutMs).default(NO_FENCING.timeoutMs),
       shutdownMs: of(FENCING.shutdownMs).default(NO_FENCING.shutdownMs),
+      hosts: of(FENCING.hosts).default({}),
+      monitorMs: of(FENCING.monitorMs).default(NO_FENCING.monitorMs),
     })
     .prefault({}),
   shutdown: z
@@ -339,7 +341,12 @@ function of<T>(form: Form<T>): z.ZodType<T> {
   return z.unknown().transform((value, context): T => {
     const read = form.read(value);
     if (read !== null) return read;
-    context.addIssue({ code: 'custom', message: form.allowed, input: value });
+    context.addIssue({
+      code: 'custom',
+      message: form.allowed,
+      input: value,
+      params: { isSecret: form.isSecret },
+    });
     return z.NEVER;
   }) as unknown as z.ZodType<T>;
 }

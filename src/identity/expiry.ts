@@ -22,6 +22,12 @@ export function expiriesOf({ identity, revocationList }: Held): readonly Expiry[
   ];
 }
 
+export function refusesPeers(held: Held, nowMs: number = Date.now()): boolean {
+  return expiriesOf(held).some(
+    ({ credential, untilMs }) => untilMs <= nowMs && !(credential === 'crl' && held.isRenewed),
+  );
+}
+
 /** One sentence with a remedy for each credential that has expired or will within 30 days. */
 export function expiringSoon(held: Held, nowMs: number = Date.now()): readonly string[] {
   const texts = {

@@ -104,8 +104,8 @@ export interface WaitingVm {
 export interface Fencing {
   /**
    * A program and its arguments, run without a shell; `@HOST@` is replaced by the dead host's name.
-   * Exit status 0 must mean that no VM runs there any more. If empty, this host performs no
-   * failover.
+   * Exit status 0 must mean that no VM runs there any more. With neither this nor `hosts`, this
+   * host performs no failover.
    */
   readonly command: readonly string[];
   /**
@@ -122,6 +122,19 @@ export interface Fencing {
    * last announcement. Default: ten minutes.
    */
   readonly shutdownMs?: number;
+  /** The fence agent of each host, by name. `command` serves the hosts that are not listed. */
+  readonly hosts?: Readonly<Record<string, FenceDevice>>;
+  /** How often each fence agent is tested with `action=monitor`. Default: an hour; 0 is never. */
+  readonly monitorMs?: number;
+}
+
+/**
+ * A standard fence agent, such as `fence_ipmilan`. Every other key is one of its options, which it
+ * gets on standard input.
+ */
+export interface FenceDevice {
+  readonly agent: string;
+  readonly [option: string]: string | number | boolean;
 }
 
 /** A backing file of a defined VM, as it was on the host that defined the VM. */
@@ -173,6 +186,8 @@ export interface VmPorts {
   readonly lastImageEpoch: (vm: string) => number;
   /** Runs the fencing command against `host`. The returned function kills a command that still runs, which then fails. */
   readonly fence: (host: string, done: Completion<void>) => () => void;
+  /** Like `fence`, but only asks whether the fence agent of `host` reaches its device. */
+  readonly monitorFence?: (host: string, done: Completion<void>) => () => void;
 }
 
 export const NO_FENCING: Required<Fencing> = {
@@ -180,4 +195,6 @@ export const NO_FENCING: Required<Fencing> = {
   afterMs: 120_000,
   timeoutMs: 60_000,
   shutdownMs: 600_000,
+  hosts: {},
+  monitorMs: 3_600_000,
 };

@@ -1,50 +1,116 @@
-/** Runs the operator's fencing command. */
+/** Runs the operator's fencing command, or a standard fence agent. */
 import { spawn } from 'node:child_process';
+import type { FenceDevice } from '../ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 
-const COMPLAINT_MAX = 500;
+/** Kills a program that still runs, which then counts as failed. */
+type Kill = () => void;
 
+interface Program {
+  readonly words: readonly string[];
+  readonly input?: string;
+  /** Texts that must not reach a log, even if the program prints them. */
+  readonly secrets?: readonly string[];
+  /** The exit status that means success. */
+  readonly status: number;
+}
+
+const OUTPUT_MAX = 65_536;
+const COMPLAINT_MAX = 500;
+/** What a fence agent's `status` exits with if the host is off. */
+const STATUS_OFF = 2;
+const SECRET_OPTION = /pass|secret|token|key|community|kg/i;
 /**
- * Succeeds once the command has exited with 0. The returned function kills the command, which then
- * counts as failed.
+ * Kills a process group if its own input ends early, as it does when the agent dies. A program that
+ * outlived its agent could power a healthy host off much later.
  */
+const GUARD = 'read group && ! read ended && kill -s KILL -- "-$group"';
+
 export function runFencingCommand(
   command: readonly string[],
   host: string,
   done: Completion<void>,
-): () => void {
-  const [program = '', ...args] = command.map((arg) => arg.replaceAll('@HOST@', host));
-  let complaint = '';
+): Kill {
+  return run({ words: command.map((arg) => arg.replaceAll('@HOST@', host)), status: 0 }, done);
+}
+
+/** Succeeds only if the device then also reports the host as off. */
+export function powerOff(device: FenceDevice, done: Completion<void>): Kill {
+  const confirmed: Completion<void> = (status) =>
+    done(status.ok ? status : failure(`the host is not confirmed off: ${status.error.message}`));
+  let kill = run(agentCall(device, 'off', 0), (off) => {
+    if (off.ok) kill = run(agentCall(device, 'status', STATUS_OFF), confirmed);
+    else done(off);
+  });
+  return () => kill();
+}
+
+export function monitorDevice(device: FenceDevice, done: Completion<void>): Kill {
+  return run(agentCall(device, 'monitor', 0), done);
+}
+
+function agentCall({ agent, ...options }: FenceDevice, action: string, status: number): Program {
+  const pairs = Object.entries({ ...options, action });
+  const line = (name: string, value: unknown): string =>
+    `${name}=${typeof value === 'boolean' ? Number(value) : value}\n`;
+  return {
+    words: [agent],
+    input: pairs.map(([name, value]) => line(name, value)).join(''),
+    secrets: pairs.flatMap(([name, value]) =>
+      SECRET_OPTION.test(name) && value !== '' ? String(value) : [],
+    ),
+    status,
+  };
+}
+
+function run({ words, input = '', secrets = [], status }: Program, done: Completion<void>): Kill {
+  const [program = '', ...args] = words;
+  let output = '';
   let hasEnded = false;
+  let pid: number | undefined;
+  let dismissGuard = (): void => {};
   const end = (problem: string | null): void => {
     if (hasEnded) return;
     hasEnded = true;
-    const what = [problem, complaint.trim()].filter(Boolean).join(': ');
-    const error = new DwcpError('ERR_DWCP_NOT_OWNER', what);
-    queueMicrotask(() => done(problem === null ? succeeded(undefined) : failed(error)));
+    dismissGuard();
+    const complaint = secrets.reduce((text, secret) => text.replaceAll(secret, '***'), output);
+    const what = [problem, complaint.trim().slice(-COMPLAINT_MAX)].filter(Boolean).join(': ');
+    queueMicrotask(() => done(problem === null ? succeeded(undefined) : failure(what)));
   };
-  let pid: number | undefined;
-  try {
-    // The command gets a process group of its own: a child that outlived it could power a host off much later.
-    const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], detached: true });
-    ({ pid } = child);
-    child.once('error', ({ message }) => end(message));
-    child.once('close', (code, killedBy) =>
-      end(code === 0 ? null : `${program} ended with ${killedBy ?? code}`),
-    );
-    child.stderr.setEncoding('utf8').on('data', (text: string) => {
-      complaint = (complaint + text).slice(-COMPLAINT_MAX);
-    });
-  } catch (error) {
-    end(`${program} did not start: ${error instanceof Error ? error.message : error}`);
-  }
-  return () => {
-    if (hasEnded) return;
-    end(`${program} timed out`);
+  const kill = (problem: string): void => {
     try {
-      if (pid !== undefined) process.kill(-pid, 'SIGKILL');
+      if (!hasEnded && pid !== undefined) process.kill(-pid, 'SIGKILL');
     } catch {
       // The process group has just ended.
     }
+    end(problem);
   };
+  try {
+    const guard = spawn('/bin/sh', ['-c', GUARD], {
+      stdio: ['pipe', 'ignore', 'ignore'],
+      detached: true,
+    });
+    guard.once('error', ({ message }) => kill(message));
+    guard.stdin.on('error', () => {});
+    dismissGuard = () => void guard.stdin.end(pid === undefined ? '' : '\n');
+    // A process group of its own lets the program's children be killed with it.
+    const child = spawn(program, args, { stdio: ['pipe', 'ignore', 'pipe'], detached: true });
+    ({ pid } = child);
+    if (pid !== undefined) guard.stdin.write(`${pid}\n`);
+    child.once('error', ({ message }) => end(message));
+    child.once('close', (code, killedBy) =>
+      end(code === status ? null : `${program} ended with ${killedBy ?? code}`),
+    );
+    child.stdin.on('error', () => {}).end(input);
+    child.stderr.setEncoding('utf8').on('data', (text: string) => {
+      output = (output + text).slice(-OUTPUT_MAX);
+    });
+  } catch (error) {
+    kill(`${program} did not start: ${error instanceof Error ? error.message : error}`);
+  }
+  return () => kill(`${program} timed out`);
+}
+
+function failure(what: string): ReturnType<typeof failed<never>> {
+  return failed(new DwcpError('ERR_DWCP_NOT_OWNER', what));
 }

@@ -1,8 +1,26 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { spawn } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
 import { FENCING } from '../../src/actors/options/vm-settings.ts';
-import { runFencingCommand } from '../../src/system/fencing-command.ts';
+import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { monitorDevice, powerOff, runFencingCommand } from '../../src/system/fencing-command.ts';
+import { accept } from '../../src/util/input/form.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-fencing-'));
+after(() => rmSync(directory, { recursive: true }));
+
+/** A fence agent that notes its arguments and input, and prints its input. */
+function deviceWith(statusCode: number) {
+  const agent = join(directory, `agent-${statusCode}`);
+  const script = `input=$(cat); echo $# $input | tee -a $0.calls >&2; case $input in *=status) exit ${statusCode}; esac`;
+  writeFileSync(agent, `#!/bin/sh\n${script}\n`, { mode: 0o700 });
+  return { agent, password: 'hunter2', lanplus: true };
+}
 
 function run(...command: readonly string[]): Promise<void> {
   return promised((done) => runFencingCommand(command, 'b', done));
@@ -23,4 +41,48 @@ test('only exit status 0 is success', async () => {
 test('a command that is killed has failed', async () => {
   const killed = promised<void>((done) => runFencingCommand(['sleep', '600'], 'b', done)());
   await assert.rejects(killed, /sleep timed out/);
+});
+
+test('a command and its children end with an agent that is killed', async () => {
+  const pidFile = join(directory, 'pid');
+  const command = [
+    'sh',
+    '-c',
+    `sleep 600 & echo $! > ${pidFile}.new; mv ${pidFile}.new ${pidFile}; wait`,
+  ];
+  const program = `
+    import { runFencingCommand } from '${new URL('../../src/system/fencing-command.js', import.meta.url)}';
+    runFencingCommand(${JSON.stringify(command)}, 'b', () => {});
+    console.log('started');`;
+  const agent = spawn(process.execPath, ['--input-type=module', '-e', program]);
+  await new Promise((resolve) => agent.stdout.once('data', resolve));
+  await until(() => existsSync(pidFile));
+  const isAlive = () => readStartTicks(Number(readFileSync(pidFile, 'utf8'))) !== null;
+  assert.ok(isAlive());
+  agent.kill('SIGKILL');
+  await until(() => !isAlive());
+});
+
+test('a fence agent gets its options on standard input, and must confirm a power-off', async () => {
+  const device = deviceWith(2);
+  await promised((done) => monitorDevice(device, done));
+  await promised((done) => powerOff(device, done));
+  const calls = ['monitor', 'off', 'status'].map(
+    (action) => `0 password=hunter2 lanplus=1 action=${action}\n`,
+  );
+  assert.equal(readFileSync(`${device.agent}.calls`, 'utf8'), calls.join(''));
+  await assert.rejects(
+    promised((done) => powerOff(deviceWith(0), done)),
+    /not confirmed off: .* password=\*\*\* /,
+  );
+});
+
+test('no option of a fence agent can name an action, and no refusal repeats a password', () => {
+  const device = { agent: 'fence_ipmilan', password: 'hunter2' };
+  assert.deepEqual(FENCING.hosts.read({ a: device }), { a: device });
+  for (const flaw of [{ action: 'reboot' }, { ip: 'x\naction=off' }, { agent: '' }, { ip: [] }]) {
+    assert.throws(() => accept(FENCING.hosts, 'hosts', { a: { ...device, ...flaw } }), {
+      message: 'hosts is not valid',
+    });
+  }
 });

@@ -1,7 +1,7 @@
 /**
- * Checks that a host takes over a VM by fencing only if its own fencing command succeeded after the
- * VM last ran on the dead host. The command may run only against a host that has been unreachable
- * for `fencing.afterMs`.
+ * Checks that a host takes over a VM by fencing only if a fencing command succeeded after the VM
+ * last ran on the dead host. That must be its own command, unless its own has failed. A command may
+ * run only against a host that has been unreachable for `fencing.afterMs`.
  */
 import { FENCING } from '../../operations/site/fencing-device.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
@@ -16,6 +16,7 @@ export function watchFencing({ journal, world, agents }: Site): void {
   const upSinceUs = new Map<string, number>();
   const downSinceUs = new Map<string, number>();
   const fencedUs = new Map<string, number>();
+  const failed = new Set<string>();
   const judged = new Set<string>();
   journal.on('agentStarted', (host) => {
     for (const { name } of world.hosts) upSinceUs.delete(`${host.name} ${name}`);
@@ -31,6 +32,7 @@ export function watchFencing({ journal, world, agents }: Site): void {
   journal.on('fencing', (host, { target, stage }) => {
     const pair = `${host.name} ${target.name}`;
     if (stage === 'succeeded') fencedUs.set(pair, world.nowUs);
+    if (stage === 'failed') failed.add(pair);
     if (stage !== 'begun') return;
     const isLinked = agents.node(host)?.view.links.has(target.name) === true;
     if (host !== target && !isLinked && world.nowUs - (downSinceUs.get(pair) ?? 0) >= WAITED_US)
@@ -43,7 +45,11 @@ export function watchFencing({ journal, world, agents }: Site): void {
     judged.add(`${vm} ${now.epoch}`);
     const { from } = now.by;
     const lastRun = agents.log.starts.findLast((start) => start.vm === vm && start.host === from);
-    if ((fencedUs.get(`${now.owner} ${from}`) ?? -1) >= (lastRun?.atUs ?? 0)) return;
+    const hasFenced = (host: string): boolean =>
+      (fencedUs.get(`${host} ${from}`) ?? -1) >= (lastRun?.atUs ?? 0);
+    if (hasFenced(now.owner)) return;
+    if (failed.has(`${now.owner} ${from}`) && world.hosts.some(({ name }) => hasFenced(name)))
+      return;
     world.violate('fenced-first', `${now.owner} claimed ${vm} without having fenced ${from}`);
   });
 }

@@ -1,10 +1,13 @@
 /** The fencing command. It reports success only once it has powered the host off, but it may be slow, fail or hang. */
+
 import type { Fencing } from '../../../src/ports/vms.ts';
+import { NO_FENCING } from '../../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Site } from './site.ts';
 
 export const FENCING: Required<Fencing> = {
+  ...NO_FENCING,
   command: ['off', '@HOST@'],
   afterMs: 3_000,
   timeoutMs: 4_000,
@@ -26,7 +29,8 @@ export function runFencingCommand(
   done: Completion<void>,
 ): () => void {
   const random = host.random('fencing');
-  const manner = site.isCalm ? 'quick' : MANNERS[random.below(MANNERS.length)];
+  const usual = site.isCalm ? 'quick' : MANNERS[random.below(MANNERS.length)];
+  const manner = site.features.has('unreachableSwitch') && host.index === 1 ? 'failing' : usual;
   let isOver = false;
   const end = (isOff: boolean): void => {
     if (isOver) return;

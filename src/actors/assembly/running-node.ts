@@ -209,7 +209,7 @@ export class RunningNode implements DwcpNode {
   }
 
   warnings(): readonly string[] {
-    return this.#parts.identity.warnings();
+    return [...this.#parts.identity.warnings(), ...this.#node.view.fenceWarnings.values()];
   }
 
   waitingVms(): readonly WaitingVm[] {

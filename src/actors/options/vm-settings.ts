@@ -2,8 +2,10 @@
 
 import type { ShutdownSettings } from '../../ports/shutdown.ts';
 import type { Fencing } from '../../ports/vms.ts';
+import { type FenceDevice } from '../../ports/vms.ts';
 import type { Form } from '../../util/input/form.ts';
-import { argument } from '../../util/input/name.ts';
+import { record } from '../../util/input/form.ts';
+import { argument, nodeId } from '../../util/input/name.ts';
 import { whole, word } from '../../util/input/number.ts';
 
 /**
@@ -21,8 +23,34 @@ const command: Form<readonly string[]> = {
   },
 };
 
+const hosts: Form<Readonly<Record<string, FenceDevice>>> = {
+  allowed:
+    'a map from host names to a fence agent and its one-line options other than action, such as { host-a: { agent: fence_ipmilan, ip: 192.0.2.1 } }',
+  isSecret: true,
+  read: (value) => {
+    const byHost = record.read(value);
+    const isValid = Object.entries(byHost ?? {}).every(
+      ([host, device]) => nodeId.read(host) === host && isDevice(device),
+    );
+    return isValid ? (byHost as Readonly<Record<string, FenceDevice>> | null) : null;
+  },
+};
+
+/** An option that named an action, or held a second line, could make a test power the host off. */
+function isDevice(value: unknown): boolean {
+  const device = record.read(value) ?? {};
+  const isOption = ([name, setting]: readonly [string, unknown]): boolean =>
+    /^(?!action$|option$)\w[\w-]*$/i.test(name) &&
+    ['string', 'number', 'boolean'].includes(typeof setting) &&
+    !/\p{Cc}/u.test(String(setting));
+  const { agent } = device;
+  return typeof agent === 'string' && agent !== '' && Object.entries(device).every(isOption);
+}
+
 export const FENCING: { readonly [K in keyof Fencing]-?: Form<Required<Fencing>[K]> } = {
   command,
+  hosts,
+  monitorMs: whole({ min: 0, max: 86_400_000 }),
   afterMs: whole({ min: 0, max: 86_400_000 }),
   timeoutMs: whole({ min: 1, max: 3_600_000 }),
   shutdownMs: whole({ min: 0, max: 86_400_000 }),

@@ -70,6 +70,10 @@ export class NodeView {
   onAnnounce: () => void = () => {};
   /** Why each VM that this host is restarting has not started. */
   restartObstacles: ReadonlyMap<string, DwcpError> = new Map();
+  /** The failure of the last test of each host's fence agent. */
+  readonly fenceWarnings: Map<string, string> = new Map();
+  /** Whether this host's own credentials have expired, so that no peer can connect. */
+  refusesPeers: () => boolean = () => false;
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;

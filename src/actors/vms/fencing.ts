@@ -2,10 +2,11 @@
  * The actor that watches for dead hosts. It runs the command that powers such a host off (fencing)
  * and, on the leader, starts the failover of its VMs.
  */
+
 import type { VmRules } from '../../ports/placement.ts';
 import type { Fencing, VmPorts } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
-import { Fence, type FenceInput } from '../../protocols/vms/fence.ts';
+import { Fence, type FenceInput, hasFencing } from '../../protocols/vms/fence.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
@@ -69,7 +70,7 @@ class FencingActor {
     this.#parts = parts;
     this.#fence = new Fence(parts.known, parts.settings);
     this.#queue = new FailoverQueue(parts.known, parts.priorityOf);
-    if (parts.settings.command.length > 0) lookLater(context);
+    if (hasFencing(parts.settings)) lookLater(context);
   }
 
   receive(news: FencingNews, context: Context): void {

@@ -64,7 +64,11 @@ export function hostKnowledge(
     // The log may be wrong about what a host that missed a recovery owns, so nothing fails over.
     deadHosts: () => {
       const absent = absentHosts(applied.machine);
-      return [...view.unhealthy.keys()].filter((host) => isDead(host) && !absent.includes(host));
+      const dead = [...view.unhealthy.keys()].filter(
+        (host) => isDead(host) && !absent.includes(host),
+      );
+      // A host that could not connect to this one may be healthy.
+      return dead.length > 0 && view.refusesPeers() ? [] : dead;
     },
     isLinked: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),

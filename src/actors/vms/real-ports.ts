@@ -16,7 +16,8 @@ import type { GuestHandle } from '../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../ports/vmm/host.ts';
 import type { VmPorts, VmSpec } from '../../ports/vms.ts';
 import { kernelBootId } from '../../system/boot-id.ts';
-import { runFencingCommand } from '../../system/fencing-command.ts';
+import { monitorDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
+import { assert } from '../../util/assert.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { complete, guestError } from '../../util/promised.ts';
 
@@ -24,6 +25,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
   const { dataDir, qemu, directUnderKvm, fencing, network = {} } = options;
   const handle = (vm: string, spec: VmSpec): GuestHandle =>
     guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
+  const devices = new Map(Object.entries(fencing?.hosts ?? {}));
   return {
     bootId: kernelBootId(),
     volumes: realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
@@ -56,7 +58,17 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
         throw guestError(error);
       }
     },
-    fence: (host, done) => runFencingCommand(fencing?.command ?? [], host, done),
+    fence: (host, done) => {
+      const device = devices.get(host);
+      return device
+        ? powerOff(device, done)
+        : runFencingCommand(fencing?.command ?? [], host, done);
+    },
+    monitorFence: (host, done) => {
+      const device = devices.get(host);
+      assert(device !== undefined, 'only a fence agent is tested');
+      return monitorDevice(device, done);
+    },
   };
 }
 

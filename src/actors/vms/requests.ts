@@ -1,6 +1,8 @@
 /** Validates a peer's request about a VM. */
+
 import { z } from 'zod';
 import type { VmRequest } from '../../protocols/vms/procedure.ts';
+import { type FenceProof } from '../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { amount, checked, name, vmName } from '../schemas.ts';
@@ -14,7 +16,16 @@ const disk = z.object({
 
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
   z.object({
-    type: z.enum(['giveUp', 'admit', 'start', 'restart', 'inherit', 'dropCopies', 'follow']),
+    type: z.enum([
+      'giveUp',
+      'admit',
+      'start',
+      'restart',
+      'inherit',
+      'fence',
+      'dropCopies',
+      'follow',
+    ]),
     vm: vmName,
   }),
   z.object({ type: z.literal('guard'), vm: vmName, uuid: z.guid(), adopter: name }),
@@ -37,4 +48,13 @@ export function readRequest(said: unknown): Outcome<VmRequest> {
   return outcomeOf(() =>
     checked(requestSchema, said, 'a request about a VM', 'Update all agents.'),
   );
+}
+
+const proofSchema = z.object({ owner: name, epoch: amount.int(), bootCount: amount.optional() });
+
+export function readProof(answer: unknown): Outcome<FenceProof> {
+  return outcomeOf(() => {
+    const proof = checked(proofSchema, answer, 'a proof of fencing', 'Update all agents.');
+    return { ...proof, bootCount: proof.bootCount };
+  });
 }

@@ -14,7 +14,7 @@ import { refusalToOpen } from '../../protocols/vms/boot.ts';
 import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
 import { APPLIED_WITHIN_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
-import { shutdownWaitMs } from '../../protocols/vms/fence.ts';
+import { hasFencing, shutdownWaitMs } from '../../protocols/vms/fence.ts';
 import type {
   BootAction,
   FenceProof,
@@ -36,11 +36,12 @@ import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
 import { definitionOf } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatch } from './domains/watch.ts';
+import { fenceMonitorActor } from './fence-monitor.ts';
 import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
 import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
-import { readRequest } from './requests.ts';
+import { readProof, readRequest } from './requests.ts';
 import { restartActor } from './restarts.ts';
 
 export interface VmsParts
@@ -69,7 +70,7 @@ export class SpawnedVms {
   readonly #fencing: ActorRef<FencingNews>;
 
   constructor(host: ActorHost, parts: VmsParts) {
-    const { ownership, links, router, placement, ports, ends, warn } = parts;
+    const { ownership, links, router, ports, ends, warn } = parts;
     this.#parts = parts;
     this.#definitions = new Shelf(parts, DEFINITIONS);
     this.domains = new HostDomains({
@@ -94,30 +95,9 @@ export class SpawnedVms {
       }),
     );
     router.register(PREFIX, this.#calls, 'lose');
-    const {
-      command = NO_FENCING.command,
-      afterMs = NO_FENCING.afterMs,
-      timeoutMs = NO_FENCING.timeoutMs,
-      shutdownMs = NO_FENCING.shutdownMs,
-    } = parts.fencing ?? {};
-    const showObstacle = this.#showObstacle.bind(this);
-    this.#fencing = host.spawn(
-      fencingActor({
-        known: this.known,
-        settings: { command, afterMs, timeoutMs, shutdownMs },
-        fence: ports.fence,
-        priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
-        failOver: (vm, done) => this.run(new Failover(vm, this.known), done),
-        pokeLog: () => this.#definitions.catchUp(() => {}),
-        showObstacle,
-        warn,
-      }),
-    );
+    this.#fencing = this.#spawnFencing(host);
     const { known, domains } = this;
-    parts.view.canFailOver = (vm) => {
-      const needs = known.needsOf(vm);
-      return command.length > 0 && needs.ok && needs.value.diskHost === null;
-    };
+    const showObstacle = this.#showObstacle.bind(this);
     const settings = {
       vms: parts.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
       timeoutMs: parts.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
@@ -127,6 +107,32 @@ export class SpawnedVms {
     if (ends !== null) host.spawn(restartActor({ ...parts, known, ends, run, showObstacle }));
     if (ports.domains === undefined) return;
     host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
+  }
+
+  #spawnFencing(host: ActorHost): ActorRef<FencingNews> {
+    const { fencing = {}, ports, placement, view, warn } = this.#parts;
+    const { known } = this;
+    const given = Object.entries(fencing).filter(([, value]) => value !== undefined);
+    const settings = { ...NO_FENCING, ...Object.fromEntries(given) };
+    view.canFailOver = (vm) => {
+      if (!hasFencing(settings)) return false;
+      const needs = known.needsOf(vm);
+      return needs.ok && needs.value.diskHost === null;
+    };
+    const monitor = settings.monitorMs > 0 && hasFencing(settings) && ports.monitorFence;
+    if (monitor) host.spawn(fenceMonitorActor({ known, settings, monitor, view, warn }));
+    return host.spawn(
+      fencingActor({
+        known,
+        settings,
+        fence: ports.fence,
+        priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
+        failOver: (vm, done) => this.run(new Failover(vm, known), done),
+        pokeLog: () => this.#definitions.catchUp(() => {}),
+        showObstacle: (vm, obstacle) => this.#showObstacle(vm, obstacle),
+        warn,
+      }),
+    );
   }
 
   run<T>(core: VmCore<T>, done: Completion<T>): void {
@@ -197,7 +203,11 @@ export class SpawnedVms {
         });
       case 'fenceOwner': {
         const asker = answering<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
-        return tell(this.#fencing, { type: 'prove', vm, asker }, answer);
+        if (action.by === undefined)
+          return tell(this.#fencing, { type: 'prove', vm, asker }, answer);
+        return this.#ask(action.by, { type: 'fence', vm }, (proof) =>
+          asker(proof.ok ? readProof(proof.value) : proof),
+        );
       }
       case 'admit':
         return this.#ask(action.host, { type: 'admit', vm }, (said) =>

@@ -10,6 +10,8 @@ import type { HostKnowledge } from './procedure.ts';
 export interface HostWish {
   readonly wanted?: string | undefined;
   readonly avoided?: readonly string[];
+  /** Chosen only if no other host can run the VM. */
+  readonly lastResort?: string | undefined;
 }
 
 /**
@@ -38,7 +40,7 @@ export function secondCopy(vm: string, owner: string | null, cluster: Cluster): 
 export function chooseHost(
   vm: VmFacts,
   cluster: Cluster,
-  { wanted, avoided }: HostWish,
+  { wanted, avoided, lastResort }: HostWish,
   { bootSpec }: Pick<HostKnowledge, 'bootSpec'>,
 ): Outcome<string> {
   const hosts = verdictsOnStart(vm, cluster).filter(
@@ -48,6 +50,7 @@ export function chooseHost(
   if (wanted !== undefined && cluster.drained?.includes(wanted)) return failed(drained(wanted));
   if (wanted && cluster.shuttingDown?.includes(wanted)) return failed(shuttingDown(wanted));
   const allowed = hosts.filter(({ refusals }) => refusals.every(({ rule }) => rule === 'reserve'));
+  allowed.sort((a, b) => Number(a.host === lastResort) - Number(b.host === lastResort));
   let unbootable: DwcpError | null = null;
   for (const { host } of allowed) {
     const spec = bootSpec(vm.name, host);

@@ -7,8 +7,10 @@
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { Cluster } from '../placement/cluster.ts';
+import { hostOf } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
 import { secondCopy } from './choice.ts';
+import { COMMAND_FAILED, NO_COMMAND } from './fence.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -40,10 +42,17 @@ export class Failover extends Procedure<Phase, void> {
     super(vm, known, TRANSITIONS);
   }
 
-  /** A host of an older release reports a missing mount only when it is told to take over. */
+  /**
+   * A host reports only when it is told to take over that it cannot fence, or, in an older release,
+   * that it lacks a mount. Under Raft, a host whose command failed has already asked the others.
+   */
   override step(input: VmInput): VmEffects<void> {
-    const isUnmounted = input.type === 'failed' && input.error.code === 'ERR_DWCP_NOT_MOUNTED';
-    return isUnmounted ? this.#answered({ ...input, type: 'refused' }) : super.step(input);
+    if (input.type !== 'failed' || this.#search === null) return super.step(input);
+    const { code } = input.error;
+    const cannotFence =
+      code === NO_COMMAND || (code === COMMAND_FAILED && !trustsPeers(this.known));
+    const isUnfit = cannotFence || code === 'ERR_DWCP_NOT_MOUNTED';
+    return isUnfit ? this.#answered({ ...input, type: 'refused' }) : super.step(input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -80,10 +89,12 @@ export class Failover extends Procedure<Phase, void> {
     if (!needs.ok) return this.fail(needs.error);
     const refusal = secondCopy(vm, null, cluster);
     if (refusal !== null) return this.fail(refusal);
-    // Avoid the destination of an unfinished migration, which may still have a process under the
-    // VM's name.
-    const avoided = [known.log().get(vm)?.migration?.to ?? ''];
-    this.#search = new HostSearch(needs.value.facts, cluster, { avoided }, known);
+    // The destination of an unfinished migration may still have a process under the VM's name. If it
+    // does, it refuses to take over.
+    const to = known.log().get(vm)?.migration?.to;
+    const holdsCopy = to !== undefined && hostOf(cluster, to)?.heldCopies?.[vm] !== undefined;
+    const wish = holdsCopy ? { avoided: [to] } : { lastResort: to };
+    this.#search = new HostSearch(needs.value.facts, cluster, wish, known);
     return this.#approach(this.#search.next(), cluster);
   }
 

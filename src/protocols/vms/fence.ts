@@ -1,9 +1,10 @@
 /**
  * Fencing: this host runs the fencing command itself to prove that a VM's owner is off. It never
- * relies on another host's report that the owner is dead or that a command succeeded.
+ * relies on another host's report that the owner is dead.
  */
+
 import type { Fencing } from '../../ports/vms.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { VmOwnership } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { FenceProof, HostKnowledge } from './procedure.ts';
@@ -50,6 +51,8 @@ interface Death<Asker> {
    */
   readonly bootCount: number | undefined;
   dueUs: number;
+  /** Why the last command failed. */
+  failure?: string | undefined;
   /** The sequence number of the last fencing command run for this host; 0 before the first. */
   run: number;
   /**
@@ -75,6 +78,15 @@ export function shutdownWaitMs(
   return Math.max(0, limitMs - record.ageMs);
 }
 
+/** The code of a refusal because this host's command failed. Another host's may still work. */
+export const COMMAND_FAILED = 'ERR_DWCP_CONFIG';
+/** The code of a refusal by a host that has no means of fencing at all. */
+export const NO_COMMAND = 'ERR_DWCP_UNSUPPORTED';
+
+export function hasFencing({ command, hosts }: Required<Fencing>): boolean {
+  return command.length > 0 || Object.keys(hosts).length > 0;
+}
+
 export class Fence<Asker> {
   readonly #known: HostKnowledge;
   readonly #settings: Required<Fencing>;
@@ -89,11 +101,13 @@ export class Fence<Asker> {
 
   /**
    * The hosts that have been dead long enough to be fenced (powered off): `fencing.afterMs` since
-   * this host first saw them dead, or since the last failed attempt.
+   * this host first saw them dead. A host stays due after a failed command, because a peer's may work.
    */
   get due(): readonly string[] {
     const deaths = [...this.#deaths.values()].filter(({ host }) => !this.#isAwaited(host));
-    return deaths.filter(({ dueUs }) => dueUs <= this.#nowUs).map(({ host }) => host);
+    return deaths
+      .filter(({ dueUs, failure }) => dueUs <= this.#nowUs || failure !== undefined)
+      .map(({ host }) => host);
   }
 
   step(input: FenceInput<Asker>): Effects<Asker> {
@@ -110,7 +124,7 @@ export class Fence<Asker> {
     // so this host may be the one that is cut off; or this host's state differs from the quorum's,
     // so it cannot tell who owns which VM.
     const { leader, cluster } = group();
-    const isBlind = this.#settings.command.length === 0 || leader === null || cluster?.isOutvoted;
+    const isBlind = !hasFencing(this.#settings) || leader === null || cluster?.isOutvoted;
     const dead = isBlind ? [] : deadHosts();
     const effects = [...this.#deaths.values()]
       .filter(
@@ -148,10 +162,13 @@ export class Fence<Asker> {
   #prove(question: Question<Asker>): Effects<Asker> {
     const log = this.#known.log();
     const owner = log.get(question.vm)?.owner ?? '';
-    if (this.#settings.command.length === 0) {
-      return [this.#refuse(question, owner, 'fencing.command is not set')];
+    if (!hasFencing(this.#settings)) {
+      return [this.#refuse(question, owner, 'fencing.command is not set', NO_COMMAND)];
     }
     const death = this.#deaths.get(owner);
+    if (death?.failure !== undefined && this.#nowUs < death.dueUs) {
+      return [this.#refuse(question, owner, death.failure, COMMAND_FAILED)];
+    }
     if (death === undefined || this.#nowUs < death.dueUs) {
       return [this.#refuse(question, owner, 'fencing.afterMs has not passed')];
     }
@@ -164,6 +181,9 @@ export class Fence<Asker> {
           'it announced a shutdown, and fencing.shutdownMs has not passed',
         ),
       ];
+    }
+    if (this.#settings.command.length === 0 && !Object.hasOwn(this.#settings.hosts, owner)) {
+      return [this.#refuse(question, owner, 'fencing.hosts does not list it', COMMAND_FAILED)];
     }
     death.waiting.push(question);
     if (death.phases.is('fencing')) return [];
@@ -179,9 +199,12 @@ export class Fence<Asker> {
     // The host came back while the command ran.
     if (death === undefined) return [];
     const waiting = death.waiting.splice(0);
+    death.failure = outcome.ok ? undefined : outcome.error.message;
     if (!outcome.ok) {
       this.#retryLater(death);
-      return waiting.map((each) => this.#refuse(each, death.host, outcome.error.message));
+      return waiting.map((each) =>
+        this.#refuse(each, death.host, outcome.error.message, COMMAND_FAILED),
+      );
     }
     death.phases.enter('fenced');
     return this.#answer(death, waiting);
@@ -217,14 +240,19 @@ export class Fence<Asker> {
     return this.#nowUs + this.#settings.afterMs * 1000;
   }
 
-  #refuse({ asker }: Question<Asker>, owner: string, why: string): FenceEffect<Asker> {
+  #refuse(
+    { asker }: Question<Asker>,
+    owner: string,
+    why: string,
+    code: ErrorCode = 'ERR_DWCP_NOT_OWNER',
+  ): FenceEffect<Asker> {
     const what = `"${this.#known.self}" has not fenced (powered off) "${owner}", so its VMs cannot fail over yet: ${why}`;
     return {
       type: 'answer',
       asker,
       outcome: failed(
-        new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-          hint: `Failover is retried automatically. If it keeps failing, check fencing.command on ${this.#known.self}.`,
+        new DwcpError(code, what, {
+          hint: `Failover is retried automatically. If it keeps failing, check the fencing settings of ${this.#known.self}.`,
         }),
       ),
     };

@@ -113,6 +113,8 @@ export type VmRequest =
   | { readonly type: 'follow'; readonly vm: string }
   /** Asks the receiver to take over a dead host's VM and restart it (failover). */
   | { readonly type: 'inherit'; readonly vm: string }
+  /** Asks the receiver to power off the VM's dead owner, and to answer with the proof. */
+  | { readonly type: 'fence'; readonly vm: string }
   /** Asks the receiver to discard the copies that the VM's dead owner holds there. */
   | { readonly type: 'dropCopies'; readonly vm: string }
   /**
@@ -123,7 +125,7 @@ export type VmRequest =
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
 
 /**
- * Proof that `owner` was powered off: this host's fencing command succeeded while `owner` had the
+ * Proof that `owner` was powered off: a fencing command succeeded while `owner` had the
  * VM under `epoch`.
  */
 export interface FenceProof {
@@ -188,10 +190,10 @@ export type VmAction =
       readonly timeoutMs: number | null;
     }
   /**
-   * Powers off the VM's owner with the fencing command. Answered by `fenced`, which carries the
-   * proof.
+   * Powers off the VM's owner with the fencing command of this host, or of the host `by`. Answered
+   * by `fenced`, which carries the proof.
    */
-  | { readonly type: 'fenceOwner' }
+  | { readonly type: 'fenceOwner'; readonly by?: string }
   /** Sends the request `admit`. Answered by `admitted` or `refused`. */
   | { readonly type: 'admit'; readonly host: string }
   /** Checks that this host could start a VM from `spec`. Answered by `admitted`. */

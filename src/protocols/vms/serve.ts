@@ -19,7 +19,7 @@ import {
 } from './procedure.ts';
 import { Restart } from './restart/restart.ts';
 import { awaitsStop } from './restart/wanted.ts';
-import { DropCopies, Takeover, Vouch } from './takeover.ts';
+import { DropCopies, FenceForPeer, Takeover, Vouch } from './takeover.ts';
 
 /**
  * Under PBFT, a single host must not be able to start or stop a VM on another. Returns null if the
@@ -54,6 +54,8 @@ export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<u
       return new Reconcile(request.vm, known);
     case 'inherit':
       return new Takeover(request.vm, known);
+    case 'fence':
+      return new FenceForPeer(request.vm, known);
     case 'vouch':
       return new Vouch(request.vm, request.heir, known);
     case 'dropCopies':

@@ -2,15 +2,18 @@
  * The failover target's part in a failover, and under PBFT the voters' part. Both first catch up
  * with the log, which needs a quorum, so a partitioned host cannot fence another.
  */
+
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import { bootAction, refusalOfHost } from './boot.ts';
+import { COMMAND_FAILED } from './fence.ts';
 import {
   type FenceProof,
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
+  trustsPeers,
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
@@ -25,7 +28,7 @@ const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
   new: ['catchingUp'],
   catchingUp: ['checking', 'ended'],
   checking: ['fencing', 'ended'],
-  fencing: ['claiming', 'ended'],
+  fencing: ['fencing', 'claiming', 'ended'],
   claiming: ['booting', 'ended'],
   booting: ['ended'],
   ended: [],
@@ -33,12 +36,33 @@ const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
 
 export class Takeover extends Procedure<TakeoverPhase, void> {
   #proof: FenceProof | null = null;
+  /** Set while peers are asked to fence, because this host's own command has failed. */
+  #help: { readonly failure: DwcpError; readonly unasked: string[] } | null = null;
+  #isFencing = false;
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, TAKEOVER);
   }
 
+  override step(input: VmInput): VmEffects<void> {
+    if (input.type !== 'failed' || !this.#isFencing) return super.step(input);
+    const { self, log, isLinked } = this.known;
+    if (input.error.code === COMMAND_FAILED && trustsPeers(this.known)) {
+      const hosts = log()
+        .hosts.list()
+        .map(({ host }) => host);
+      this.#help ??= {
+        failure: input.error,
+        unasked: hosts.filter((host) => host !== self && isLinked(host)),
+      };
+    }
+    const by = this.#help?.unasked.shift();
+    if (by === undefined) return this.fail(this.#help?.failure ?? input.error);
+    return this.enter('fencing', { type: 'fenceOwner', by });
+  }
+
   protected advance(phase: TakeoverPhase | 'new', input: VmInput): VmEffects<void> {
+    this.#isFencing = phase === 'checking';
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
@@ -100,8 +124,33 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
    * the VM: taking ownership would revive that process, whose memory is older than the disks.
    */
   #spec(): Outcome<StoredSpec> {
-    const { self, hasProcess, bootSpec } = this.known;
-    return hasProcess(this.vm) ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
+    const { self, hasProcess, bootSpec, domains } = this.known;
+    const mayBeHere = hasProcess(this.vm) || domains.isMigrating(this.vm);
+    return mayBeHere ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
+  }
+}
+
+const FENCE_FOR_PEER: ProcedureTransitions<'catchingUp' | 'fencing'> = {
+  new: ['catchingUp'],
+  catchingUp: ['fencing', 'ended'],
+  fencing: ['ended'],
+  ended: [],
+};
+
+/** Fences for a failover target that cannot. This host must have seen the owner dead itself. */
+export class FenceForPeer extends Procedure<'catchingUp' | 'fencing', FenceProof> {
+  constructor(vm: string, known: HostKnowledge) {
+    super(vm, known, FENCE_FOR_PEER);
+  }
+
+  protected advance(
+    phase: 'new' | 'catchingUp' | 'fencing',
+    input: VmInput,
+  ): VmEffects<FenceProof> {
+    if (phase === 'new') return this.enter('catchingUp', { type: 'catchUp' });
+    if (phase === 'catchingUp') return this.enter('fencing', { type: 'fenceOwner' });
+    assert(input.type === 'fenced', 'fencing is answered with a proof');
+    return this.succeed(input.proof);
   }
 }
 

@@ -9,6 +9,8 @@ export interface Form<T> {
   readonly allowed: string;
   /** Returns the parsed value, or null for invalid input. */
   readonly read: (value: unknown) => T | null;
+  /** The value may hold passwords, so no message repeats it. */
+  readonly isSecret?: boolean;
 }
 
 const SHOWN_MAX = 60;
@@ -25,8 +27,14 @@ export function accept<T>(
 ): T {
   const result = form.read(value);
   if (result !== null) return result;
-  const message = value === undefined ? `${what} is missing` : `${what} cannot be ${shown(value)}`;
-  throw new DwcpError(code, message, { hint: `It must be ${form.allowed}.` });
+  throw new DwcpError(code, complaintAbout(what, value, form.isSecret), {
+    hint: `It must be ${form.allowed}.`,
+  });
+}
+
+export function complaintAbout(what: string, value: unknown, isSecret = false): string {
+  if (value === undefined) return `${what} is missing`;
+  return isSecret ? `${what} is not valid` : `${what} cannot be ${shown(value)}`;
 }
 
 /** A value as a one-line literal for an error message, cut to a bounded length. */

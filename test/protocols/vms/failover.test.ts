@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { VmRules } from '../../../src/ports/placement.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
+import { COMMAND_FAILED } from '../../../src/protocols/vms/fence.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { Takeover, Vouch } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError, failed } from '../../../src/util/errors.ts';
@@ -34,6 +36,17 @@ describe('the failover target', () => {
   it('goes no further when fencing or the claim fails', () => {
     assert.equal(shown(fencing(new Scene()).step(FAILED)), ERROR.code);
     assert.equal(shown(claimed(new Scene()).step(FAILED)), ERROR.code);
+  });
+
+  it('asks its peers in turn if its own command fails, but not under PBFT', () => {
+    const broken: VmInput = { type: 'failed', error: new DwcpError(COMMAND_FAILED, 'no route') };
+    const log = new OwnershipMachine({ initialVoters: ['a', 'b', 'c', 'd'] });
+    const takeover = fencing(Object.assign(new Scene(), { log }));
+    assert.deepEqual(takeover.step(broken), [{ type: 'fenceOwner', by: 'c' }]);
+    assert.deepEqual(takeover.step(FAILED), [{ type: 'fenceOwner', by: 'd' }]);
+    assert.deepEqual(steps(takeover, FENCED, broken), ['claim', COMMAND_FAILED]);
+    const distrustful = fencing(Object.assign(new Scene(), { log, engine: 'pbft' }));
+    assert.equal(shown(distrustful.step(broken)), COMMAND_FAILED);
   });
 
   it('neither fences nor claims while it has an old process or old disks of the VM', () => {
@@ -81,6 +94,7 @@ describe('the leader', () => {
     assert.equal(choice(Object.assign(new Scene(), { stale: ['a'] })), 'admit c');
     scene.log.apply({ type: 'prepare', vm: 'v', epoch: 1, migrationId: 'm', from: 'b', to: 'a' });
     assert.equal(choice(scene), 'admit c');
+    assert.equal(choice(scene, { a: [] }), 'admit a', 'unless no other host is left');
   });
 
   it('leaves a VM that has a frozen copy or local disks', () => {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { NO_FENCING } from '../../../src/ports/vms.ts';
 import { Fence, type FenceEffect } from '../../../src/protocols/vms/fence.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import { Scene } from './scene.ts';
@@ -11,7 +12,13 @@ class FenceScene extends Scene {
 
   constructor(command = ['off', '@HOST@']) {
     super();
-    this.#fence = new Fence(this.known, { command, afterMs: 10, timeoutMs: 1, shutdownMs: 50 });
+    this.#fence = new Fence(this.known, {
+      ...NO_FENCING,
+      command,
+      afterMs: 10,
+      timeoutMs: 1,
+      shutdownMs: 50,
+    });
     this.look();
   }
 
