@@ -15,14 +15,25 @@ const FORGOTTEN = ['owner/directory', 'owner/', 'era/', 'off/', 'raft/', 'pbft/'
 /** The files are kept here until the next time, in case they were the cluster's last log. */
 const FORMER = 'former/';
 
+/** A copy of what the host knew of its cluster, in which its running VMs got their epochs. */
+export const FORMER_CLUSTER_KEY = 'owner/former-cluster';
+
 export function forgetCluster(disk: Disk, rejoinKey: string, done: Completion<void>): void {
+  const storage = new DiskStorage(disk);
   const mark = (next: Completion<unknown>): void =>
-    new DiskStorage(disk).put(rejoinKey, new TextEncoder().encode('{}'), next);
+    storage.put(rejoinKey, new TextEncoder().encode('{}'), next);
+  // A damaged record may be the very reason for the rejoin.
+  const copyCluster = (next: Completion<unknown>): void =>
+    storage.list('owner/cluster', (listed) => {
+      const [known] = listed.ok ? listed.value : [];
+      if (known === undefined) next(succeeded(undefined));
+      else storage.put(FORMER_CLUSTER_KEY, known.value, next);
+    });
   const moveAside = (prefix: string) => (next: Completion<unknown>) =>
     disk.list(prefix, (listed) => {
       if (!listed.ok) return next(listed);
       inTurn(
-        listed.value.filter(({ name }) => name !== rejoinKey),
+        listed.value.filter(({ name }) => name !== rejoinKey && name !== FORMER_CLUSTER_KEY),
         ({ name }, one: Completion<void>) =>
           prefix === 'off/'
             ? disk.remove(name, one)
@@ -31,7 +42,7 @@ export function forgetCluster(disk: Disk, rejoinKey: string, done: Completion<vo
       );
     });
   inTurn(
-    [mark, ...FORGOTTEN.map(moveAside)],
+    [mark, copyCluster, ...FORGOTTEN.map(moveAside)],
     (step, next: Completion<unknown>) => step(next),
     (ran) => done(ran.ok ? succeeded(undefined) : ran),
   );

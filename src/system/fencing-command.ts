@@ -49,6 +49,11 @@ export function monitorDevice(device: FenceDevice, done: Completion<void>): Kill
   return run(agentCall(device, 'monitor', 0), done);
 }
 
+/** A `JSON.stringify` replacer for a configuration, which hides the passwords of fence agents. */
+export function hideSecrets(this: object, name: string, value: unknown): unknown {
+  return 'agent' in this && SECRET_OPTION.test(name) ? '***' : value;
+}
+
 function agentCall({ agent, ...options }: FenceDevice, action: string, status: number): Program {
   const pairs = Object.entries({ ...options, action });
   const line = (name: string, value: unknown): string =>

@@ -39,6 +39,7 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { VmOwnership } from '../../protocols/ownership/types.ts';
+import { missedRecovery } from '../../protocols/recovery/record.ts';
 import { waitingVms } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
@@ -189,7 +190,10 @@ export class RunningNode implements DwcpNode {
 
   peers(): readonly PeerStatus[] {
     const mode = this.#options.linkMode ?? NODE_DEFAULTS.linkMode;
-    return this.#node.peers.opened().map(({ id }) => peerStatus(this.#node.view, id, mode));
+    const { peers, view, log } = this.#node;
+    const isRemoved = (id: string): boolean =>
+      !peers.isConfigured(id) && !log.machine.hosts.has(id) && missedRecovery(log.machine, id);
+    return peers.opened().flatMap(({ id }) => (isRemoved(id) ? [] : peerStatus(view, id, mode)));
   }
 
   group(): GroupView {

@@ -15,6 +15,7 @@ import type { BulkTransport, ControlTransport, HostPort } from '../../ports/tran
 import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
+import { hasHadIdentity } from '../../protocols/recovery/record.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
@@ -59,6 +60,8 @@ export interface SpawnNodeOptions
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /** Logs events that an operator must see, such as fencing and failovers. Defaults to `log`. */
   readonly warn?: SpawnNodeOptions['log'];
+  /** The peers to contact if the data directory knows none. */
+  readonly formerPeers?: StartNodeOptions['peers'];
   readonly rdma?: RdmaPlan | null;
   /**
    * The protocols to run besides links, migrations and consensus; all of `PROTOCOLS` when absent.
@@ -133,7 +136,7 @@ export function spawnNode(
       const peers = new PeerBook({
         self: id,
         configured: options.peers,
-        met: met.value,
+        met: met.value.length > 0 ? met.value : (options.formerPeers ?? []),
         meshHostsMax: options.meshHostsMax,
         storage,
         linkTo: (peer) => linkTo(options, peer),
@@ -181,14 +184,16 @@ function spawnActors(
     view.silent.set(reference.name, reference.pid);
   }
   const links = new PeerLinks();
-  const { bootCount } = opened.group.boot;
+  const { bootCount, formerIdentity } = opened.group.boot;
   const wired = { ...parts, flags: view.flags };
   const joined = joinGroup(host, options, wired, opened.group, links);
   const { ownership, routes, steward, log, guard } = joined;
   const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
   const common = { self: options.id, links, ownership, applied: log, view, random: parts.random };
   const volumes = parts.vms.volumes && new HostVolumes(host, parts.vms.volumes, common);
-  const state = { view, ownership, volumes, ends, recovery: opened.recovery };
+  const hasChangedCluster = (): boolean =>
+    !!formerIdentity && !hasHadIdentity(log.machine, formerIdentity);
+  const state = { view, ownership, volumes, ends, hasChangedCluster, recovery: opened.recovery };
   const { actor, adoption, offNotes } = spawnActor(host, options, parts, state, reach);
   log.beforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
@@ -340,7 +345,10 @@ function spawnActor(
   host: ActorHost,
   options: SpawnNodeOptions,
   { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeParts,
-  state: Pick<NodeActorOptions, 'view' | 'recovery' | 'ownership' | 'volumes' | 'ends'>,
+  state: Pick<
+    NodeActorOptions,
+    'view' | 'recovery' | 'ownership' | 'volumes' | 'ends' | 'hasChangedCluster'
+  >,
   reach: Reach,
 ): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly offNotes: OffNotes } {
   const { view, recovery, ownership } = state;

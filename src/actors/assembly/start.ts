@@ -31,6 +31,7 @@ import type { PbftParts } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDown } from './assembly.ts';
+import { joinInstead, rememberPeers } from './founder.ts';
 import { IdentityOnDisk } from './host-identity.ts';
 import { loadRenewal } from './renewal.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
@@ -108,6 +109,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
   try {
     const rdma = rdmaPlan(options, parts.rdmaAbsent);
     const renewal = await loadRenewal(options, credentials);
+    const joining = await joinInstead(options);
     assembly = new NodeAssembly(options, {
       host,
       stateStore: new FileShelf(join(options.dataDir, 'state')),
@@ -140,10 +142,11 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
-      spawnNode(host, { ...options, log, warn, rdma, protocols }, ports, done);
+      spawnNode(host, { ...options, ...joining, log, warn, rdma, protocols }, ports, done);
     });
     if (halt.error !== null) throw halt.error;
     node.view.refusesPeers = () => refusesPeers(credentials);
+    rememberPeers(options, node);
     parts.onSpawned?.(node);
     const identity = new IdentityOnDisk(credentials, parts.sharedGroup);
     const { random, bulk } = parts;

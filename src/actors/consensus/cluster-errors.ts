@@ -54,6 +54,13 @@ export function earlierCluster(peer: string): DwcpError {
   });
 }
 
+export function siblingCluster(host: string, peer: string): DwcpError {
+  const what = `"${host}" and "${peer}" were recovered separately from one cluster, so either may run its VMs, and neither starts one`;
+  return new DwcpError('ERR_DWCP_IDENTITY', what, {
+    hint: 'Keep the side that ran the VMs last. On each host of the other side, run: dwcp host rejoin. If you power those off instead, restart the remaining agents.',
+  });
+}
+
 export function outdatedDirectory(host: string, dataDir: string, witness: Witness): DwcpError {
   const what = `the data directory ${dataDir} is a copy, or was emptied, so it is out of date: host "${witness.peer}" saw the agent of "${host}" start (start number ${witness.start.bootCount}), but this directory has no record of that start`;
   return new RejoinNeeded('ERR_DWCP_STORAGE', what, {

@@ -4,6 +4,7 @@
  */
 
 import {
+  areSiblings,
   areTwoClusters,
   type IntroducedHost,
   type Introduction,
@@ -26,7 +27,13 @@ import type { ActorRef, TellResult } from '../host/system.ts';
 import type { LinkGuard } from '../link/spawn.ts';
 import type { PeerNews } from '../router.ts';
 import type { AppliedLog } from './applied-log.ts';
-import { earlierCluster, excluded, olderRelease, twoClusters } from './cluster-errors.ts';
+import {
+  earlierCluster,
+  excluded,
+  olderRelease,
+  siblingCluster,
+  twoClusters,
+} from './cluster-errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import type { EngineWiring } from './engine.ts';
 
@@ -119,7 +126,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
   /**
    * Refuses to start VMs if a peer belongs to an earlier cluster, meaning that it knows this host
    * or one of our initial voters from before our log began. Hosts that our log knows are exempt, so
-   * neither a faulty member nor the hosts of a later bootstrap can block this cluster.
+   * neither a faulty member nor the hosts of a later bootstrap can block this cluster. A peer that
+   * was recovered separately is no member, whatever our log says.
    */
   refusalToStart(): DwcpError | null {
     const { host, start } = this.#options;
@@ -130,6 +138,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     const { machine } = this.#log;
     for (const [peer, { introduction, refusal }] of this.#peers) {
       if (introduction === null) continue;
+      const mayBeSibling = refusal !== null && machine.charter.era.engine === 'raft';
+      if (mayBeSibling && areSiblings(this.#own(), introduction)) return siblingCluster(host, peer);
       if (machine.bootOf(peer) !== null || startOf(this.#known, peer) !== null) continue;
       const { initialVoters } = machine.hosts;
       const sharesInitialVoter = initialVoters.some((each) => startOf(introduction, each) !== null);
@@ -225,6 +235,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     if (introduction === null) {
       return own.identity === null ? null : olderRelease(peer, own.identity);
     }
+    if (areSiblings(own, introduction)) return siblingCluster(own.host, peer);
     if (succeeds(introduction, own)) return introduction.exclusion ? excluded(own.host) : null;
     const lastDirectory = directoryIdOf(this.#log?.machine.bootOf(peer)?.nonce ?? '');
     const isMember = lastDirectory === introduction.directoryId;

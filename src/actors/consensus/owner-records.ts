@@ -6,6 +6,7 @@
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { DIRECTORY_ID_BYTES, NONCE_BYTES, nonceOf } from '../../protocols/ownership/upgrade.ts';
+import { FORMER_CLUSTER_KEY } from '../../storage/forget-cluster.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { RejoinNeeded } from './cluster-errors.ts';
@@ -15,6 +16,7 @@ import {
   readClusterMemory,
   withStart,
 } from './cluster-records.ts';
+import { decodeIntroduction } from './cluster-wire.ts';
 import { damaged, encode, Records } from './record-fields.ts';
 
 /** One start of the agent; see `begin` in `protocols/ownership/types.ts`. */
@@ -46,6 +48,8 @@ export interface OwnerPlace {
   readonly cluster: ClusterMemory;
   /** An operator ran `dwcp host rejoin`, and the host has not finished that yet. */
   readonly isRejoining: boolean;
+  /** While it rejoins: the identity of the cluster that it was in, if that is known. */
+  readonly formerIdentity?: string | null;
   /** The cluster was recovered without this host. */
   readonly isExcluded: boolean;
 }
@@ -197,6 +201,8 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
     const hasJoined = joined !== null;
     const { era, index } = joined ?? {};
     const isInitialVoter = initialVoters?.includes(host) === true && !hasJoined && isHeard !== true;
+    const isRejoining = records.fields(REJOIN_KEY) !== null;
+    const former = isRejoining ? records.bytes(FORMER_CLUSTER_KEY) : null;
     return succeeded({
       initialVoters,
       bootCount: Number(bootCount),
@@ -204,7 +210,8 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
       isInitialVoter,
       isJoined: isInitialVoter || hasJoined,
       joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
-      isRejoining: records.fields(REJOIN_KEY) !== null,
+      isRejoining,
+      ...(former && { formerIdentity: decodeIntroduction(former)?.identity ?? null }),
       isExcluded: records.fields(EXCLUDED_KEY) !== null,
       isDismissed: records.fields(DISMISSED_KEY) !== null,
       cluster: readClusterMemory(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),

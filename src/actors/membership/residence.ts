@@ -2,7 +2,9 @@
  * Publishes this host's address in the replicated log, and learns the other hosts' addresses from
  * that log.
  */
+
 import type { Ownership } from '../../ports/group/ownership.ts';
+import { missedRecovery } from '../../protocols/recovery/record.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { isAnyAddress, type PeerBook } from './peers.ts';
@@ -33,7 +35,9 @@ export class Residence {
     const { self, log, ownership, peers } = this.#parts;
     const { hosts } = log.machine;
     if (hosts.isBootstrapping) return;
-    peers.hostsAre(hosts.list(), (host) => hosts.wasDismissed(host) && !log.mayNeedVoteOf(host));
+    const isNeeded = (host: string): boolean =>
+      log.mayNeedVoteOf(host) || missedRecovery(log.machine, host);
+    peers.hostsAre(hosts.list(), (host) => hosts.wasDismissed(host) && !isNeeded(host));
     const { own } = peers;
     const known = hosts.get(self);
     if (own === null || known === null || isAnyAddress(own.host)) return;

@@ -2,6 +2,7 @@
  * Expires peers that contacted this host but never joined the cluster, such as a host that died
  * while joining.
  */
+import { missedRecovery } from '../../protocols/recovery/record.ts';
 import type { LinkNeedsParts } from './link-needs.ts';
 
 /** How long to remember a silent peer that is not a member. Well above the `host join` timeout. */
@@ -25,7 +26,11 @@ export class Strangers {
     const { hosts } = log.machine;
     const known = hosts.get(self) !== null && log.group().leader !== null ? peers.list() : [];
     const silent = known.filter(
-      ({ id }) => hosts.get(id) === null && !view.links.has(id) && !peers.isConfigured(id),
+      ({ id }) =>
+        hosts.get(id) === null &&
+        !view.links.has(id) &&
+        !peers.isConfigured(id) &&
+        !missedRecovery(log.machine, id),
     );
     this.#silentUs = new Map(silent.map(({ id }) => [id, this.#silentUs.get(id) ?? nowUs]));
     return [...this.#silentUs].flatMap(([id, sinceUs]) =>

@@ -20,6 +20,8 @@ export interface NodeActorOptions extends TermsHost {
   readonly wallMs: () => number;
   readonly ownership: Ownership;
   readonly recovery: Recovery;
+  /** Whether the VMs of `recovery` got their epochs in another cluster than this one. */
+  readonly hasChangedCluster?: () => boolean;
   readonly offNotes: OffNotes;
   readonly ends?: EndReports | null;
   readonly maxConcurrentMigrations: number;

@@ -52,6 +52,8 @@ export class NodeOwnership {
   readonly #waiting = new Map<string, MigrateCommand>();
   /** VMs that were started before dwcp had a replicated log, and are not registered in it yet. */
   readonly #unlogged: Set<string>;
+  /** VMs from before this agent started, until the log has confirmed them. */
+  readonly #inherited: Set<string>;
 
   constructor(
     options: NodeActorOptions,
@@ -63,6 +65,10 @@ export class NodeOwnership {
     this.#guests = guests;
     this.#sessions = sessions;
     this.#unlogged = new Set(options.recovery.unlogged);
+    const { guests: found, silent } = options.recovery;
+    this.#inherited = new Set(
+      [...found.map(({ guest }) => guest), ...silent].map(({ reference }) => reference.name),
+    );
     const { ownership } = options;
     const heard = context.listener<Omit<OwnershipNews, 'type'>>((news) => {
       return { type: 'ownershipNews', ...news };
@@ -194,7 +200,8 @@ export class NodeOwnership {
     const { vm } = outcome.value;
     // The log is full, or refuses this host. That says nothing about the guest, which keeps running.
     if (vm === null && (isRegistration || !outcome.value.ok)) return;
-    const copy = { host, epoch: managed.epoch, isUnlogged: this.#unlogged.has(name) };
+    const isForeign = this.#inherited.has(name) && this.#options.hasChangedCluster?.() === true;
+    const copy = { host, epoch: managed.epoch, isForeign, isUnlogged: this.#unlogged.has(name) };
     const lastEpoch = ownership.history(name)?.lastEpoch ?? ownership.highestEpochGone();
     switch (copyVerdict(copy, vm, lastEpoch)) {
       case 'keep':
@@ -249,6 +256,7 @@ export class NodeOwnership {
   }
 
   #keep(vm: VmOwnership, context: NodeContext): void {
+    this.#inherited.delete(vm.vm);
     this.#guests.confirmed(vm.vm, vm.epoch, context);
     this.#logged(vm.vm, context);
     this.#abortForgotten(vm, context);

@@ -4,7 +4,7 @@ import type { Backup, RestoreReport } from '../../ports/recovery.ts';
 import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { COLLECTION_LIMITS } from '../../protocols/ownership/collections/types.ts';
-import { recoveryOf } from '../../protocols/recovery/record.ts';
+import { hasHadIdentity } from '../../protocols/recovery/record.ts';
 import { needsUpgrade, undefinedVm } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
@@ -175,8 +175,7 @@ export class Backups {
     const older = olderHosts();
     if (older.length > 0) return olderRelease(older);
     if (!machine.isUpgraded) return needsUpgrade('restoring a backup', machine);
-    const identities = [machine.upgrade.identity, ...recoveryOf(machine).formerIdentities];
-    if (identities.includes(cluster)) return null;
+    if (hasHadIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));
     const own = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>
       unconfirmed === 'restored' && saved.has(vm) ? [] : vm,

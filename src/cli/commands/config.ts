@@ -41,7 +41,9 @@ async function show(given: string | undefined, options: JsonOption): Promise<voi
   const { config, overrides } = await load(file);
   const { stringify } = await import('yaml');
   const notes = overrides.map((name) => `# ${name} overrides the file`);
-  printResult(options, config, [...notes, stringify(config).trimEnd()].join('\n'));
+  const { hideSecrets } = await import('../../system/fencing-command.ts');
+  const shown: unknown = JSON.parse(JSON.stringify(config, hideSecrets));
+  printResult(options, shown, [...notes, stringify(shown).trimEnd()].join('\n'));
 }
 
 async function load(file: string) {

@@ -1,11 +1,15 @@
 /** Sets up the first host of a cluster. A run that died half-way can be repeated. */
+
 import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { hostname } from 'node:os';
+import { join } from 'node:path';
+import { allowNewCluster, formerPeersOf } from '../../actors/assembly/founder.ts';
 import { GROUP } from '../../actors/options/accept.ts';
 import { createAuthority } from '../../identity/authority.ts';
 import { loadAuthority, saveAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
 import { crlFileOf, signList } from '../../identity/revocation-signing.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
@@ -15,6 +19,7 @@ import { acceptTokens, printTokens, type TokenOptions } from './tokens.ts';
 
 export interface InitOptions extends host.SetupOptions, TokenOptions {
   readonly name?: string;
+  readonly newCluster?: boolean;
   readonly electionMs?: string;
 }
 
@@ -24,15 +29,29 @@ export async function init(hosts: readonly string[], options: InitOptions): Prom
   const files = host.hostFiles(id, options);
   const config = files.configFile;
   const directory = grants.authorityDirectoryOf(files);
+  // Hosts of an earlier CA can be no part of this cluster.
+  const isNew = options.newCluster === true || !grants.hasAuthorityKey(directory);
   if (existsSync(config) && (await loadConfig(config)).identity.renew === true) {
     if (!grants.hasAuthorityKey(directory)) host.refuseUsed(files, []);
     report(`keeping ${config}, which exists already`);
   } else await create(files, options, untilMs);
+  await refuseSecondCluster(config, isNew);
   await startAgent(config, ({ group }) => group.leader !== null && !!group.cluster?.identity);
   report(`the CA's key is in ${directory}: back it up, because hosts cannot join without it`);
   const members = await withAgent({ config }, (client) => client.groupMembers());
   const missing = hosts.filter((name) => !members.some((member) => member.host === name));
   await printTokens({ ...options, config }, missing);
+}
+
+async function refuseSecondCluster(file: string, isNew: boolean): Promise<void> {
+  const config = await loadConfig(file);
+  const hasCluster = existsSync(join(config.dataDir, 'owner', 'founders'));
+  if (hasCluster || (await formerPeersOf(config)) === null) return;
+  if (isNew) return allowNewCluster(config);
+  const what = `"${config.id}" belongs to a cluster, but ${config.dataDir} has none: a second one could run the same VMs`;
+  throw new DwcpError('ERR_DWCP_CONFIG', what, {
+    hint: 'Mount the data directory. If it is lost, run: dwcp host rejoin. If the whole cluster is lost, power off its other hosts, stop this agent, and add --new-cluster.',
+  });
 }
 
 async function create(files: host.HostFiles, options: InitOptions, untilMs: number): Promise<void> {

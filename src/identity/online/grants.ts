@@ -2,8 +2,9 @@
  * The online CA's decisions: which key gets a certificate for which host. `hosts/NAME.json` in the
  * CA's directory has each host's latest token and certificate.
  */
+
 import { randomBytes, X509Certificate } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { DwcpError } from '../../util/errors.ts';
@@ -44,6 +45,15 @@ export function authorityDirectoryOf({ caFile }: Pick<IdentityFiles, 'caFile'>):
 
 export function hasAuthorityKey(directory: string): boolean {
   return existsSync(join(directory, 'ca.key.pem'));
+}
+
+/** The hosts that have redeemed a token. */
+export function certifiedHosts(directory: string): readonly string[] {
+  const grants = join(directory, 'hosts');
+  return (existsSync(grants) ? readdirSync(grants) : [])
+    .filter((file) => file.endsWith('.json'))
+    .map((file) => file.slice(0, -'.json'.length))
+    .filter((host) => issuedTo(directory, host).length > 0);
 }
 
 export function isDue(certificate: X509Certificate): boolean {

@@ -69,6 +69,12 @@ export function succeeds(later: Introduction, earlier: Introduction): boolean {
   return later.formerIdentities?.includes(earlier.identity ?? '') === true;
 }
 
+/** Whether two clusters came out of one, by separate forced recoveries. Both then have its VMs. */
+export function areSiblings(a: Introduction, b: Introduction): boolean {
+  if (a.identity === b.identity || succeeds(a, b) || succeeds(b, a)) return false;
+  return a.formerIdentities?.some((former) => b.formerIdentities?.includes(former)) === true;
+}
+
 export function startOf({ starts }: Introduction, host: string): KnownStart | null {
   return starts.find((start) => start.host === host) ?? null;
 }

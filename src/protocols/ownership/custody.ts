@@ -54,6 +54,8 @@ export interface LocalCopy {
    * it yet.
    */
   readonly isUnlogged: boolean;
+  /** Its epoch is another cluster's, and so says nothing here. */
+  readonly isForeign?: boolean;
 }
 
 export type CopyVerdict =
@@ -79,5 +81,5 @@ export function copyVerdict(
 ): CopyVerdict {
   if (entry?.owner === copy.host) return 'keep';
   if (copy.isUnlogged) return entry === null ? 'register' : 'namesake';
-  return entry === null && lastEpoch <= copy.epoch ? 'register' : 'kill';
+  return entry === null && (copy.isForeign || lastEpoch <= copy.epoch) ? 'register' : 'kill';
 }

@@ -36,12 +36,22 @@ export function recoveryOf({ documents }: Pick<OwnershipMachine, 'documents'>): 
   }
 }
 
+/** Whether the cluster has this identity, or had it before a recovery. */
+export function hasHadIdentity(machine: OwnershipMachine, identity: string): boolean {
+  return [machine.upgrade.identity, ...recoveryOf(machine).formerIdentities].includes(identity);
+}
+
 /** The members that a recovery declared off, and that have not rejoined since. */
 export function absentHosts(machine: OwnershipMachine): readonly string[] {
   const { absent } = recoveryOf(machine);
   return absent.flatMap(({ host, number }) =>
     machine.hosts.get(host)?.number === number ? host : [],
   );
+}
+
+/** Such a host may return with its old log even after its removal, and must then hear of the recovery. */
+export function missedRecovery(machine: OwnershipMachine, host: string): boolean {
+  return recoveryOf(machine).absent.some((each) => each.host === host);
 }
 
 /** Whether a recovery gave the VM its present epoch. */

@@ -17,6 +17,10 @@ export function addSetupCommands(program: Command): void {
   )
     .option('--name <name>', "this host's name (default: its hostname)")
     .option('--election-ms <ms>', 'election timeout of all hosts; raise it on slow machines')
+    .option(
+      '--new-cluster',
+      'bootstrap again after the data directory was lost; all other hosts must be off',
+    )
     .option(...HOURS);
   addSetupOptions(init).action(async (hosts: readonly string[], options: InitOptions) =>
     (await import('../../setup/init.ts')).init(hosts, options),
