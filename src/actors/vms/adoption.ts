@@ -1,14 +1,19 @@
-/**
- * Starts managing a VM. The VM is registered in the log before its process starts, so nothing
- * starts without a quorum. If the start fails, the VM is unregistered once its process is gone.
- */
+/** Runs the adoptions of this host, one per VM at a time, and gives up VMs that it does not run. */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { type StartVerdict, startVerdict } from '../../protocols/ownership/custody.ts';
-import type { OwnershipAnswer, VmOwnership } from '../../protocols/ownership/types.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { shellQuote } from '../../util/input/name.ts';
+import type { VmOwnership } from '../../protocols/ownership/types.ts';
+import {
+  Adopt,
+  type AdoptEffect,
+  type Adoptee,
+  type AdoptInput,
+  guestState,
+  unrecorded,
+} from '../../protocols/vms/adoption.ts';
+import { assert } from '../../util/assert.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { OffNotes } from '../node/custody/off-notes.ts';
 import type { NodeMessage } from '../node/messages.ts';
@@ -29,29 +34,16 @@ export interface AdoptionParts {
   readonly offNotes: OffNotes;
 }
 
-export interface Candidate {
-  readonly name: string;
+export interface Candidate extends Adoptee {
   /** Finds or starts the guest. */
   readonly open: (done: Completion<Guest>) => void;
-  /**
-   * True if `open` attaches to a running process. That cannot create a second copy, and the process
-   * is never killed on failure.
-   */
-  readonly adoptsProcess?: boolean;
-  /**
-   * libvirt has the process, so it outlives a crash of this agent during the start. If `open` fails
-   * with `ERR_DWCP_OUTCOME_UNKNOWN`, the VM may be running and stays registered.
-   */
-  readonly isDomain?: boolean;
 }
 
-/**
- * The result of registering a VM in the replicated log. `isKnownOff` means that no other process of
- * the VM can be running here, so the VM may be unregistered again if its adoption fails.
- */
-interface Registered {
-  readonly epoch: number;
-  readonly isKnownOff: boolean;
+interface Run {
+  readonly candidate: Candidate;
+  readonly core: Adopt;
+  readonly done: Completion<string>;
+  guest: Guest | null;
 }
 
 export class Adoption {
@@ -80,29 +72,8 @@ export class Adoption {
       return done(failed(guestState(`"${name}" is already managed here`)));
     }
     this.#names.add(name);
-    const end: Completion<string> = (outcome) => {
-      this.#names.delete(name);
-      done(outcome);
-    };
-    this.#register(candidate, true, (registered) => {
-      if (!registered.ok) return end(registered);
-      const fail = (error: DwcpError): void => {
-        const mayBeUp = candidate.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
-        if (registered.value.isKnownOff && !mayBeUp) this.#unregister(name, registered.value.epoch);
-        end(failed(error));
-      };
-      this.#open(candidate, (opened) => {
-        if (!opened.ok) return fail(opened.error);
-        this.#manage(opened.value, registered.value.epoch, (managed) => {
-          if (managed.ok) return end(managed);
-          this.#takeBack(candidate, opened.value, (gone) => {
-            if (candidate.isDomain && candidate.adoptsProcess) return end(managed);
-            if (gone.ok) return fail(managed.error);
-            end(failed(leftRunning(opened.value, managed.error, gone.error)));
-          });
-        });
-      });
-    });
+    const core = new Adopt(candidate, host, (entry) => this.#verdictOnRegistered(entry));
+    this.#step({ candidate, core, done, guest: null }, { type: 'begin' });
   }
 
   /**
@@ -141,30 +112,47 @@ export class Adoption {
     this.#parts.offNotes.drop(name, (dropped) => (dropped.ok ? open(done) : done(dropped)));
   }
 
-  #register(candidate: Candidate, mayRenew: boolean, done: Completion<Registered>): void {
-    const { name: vm, adoptsProcess = false } = candidate;
-    const { host, ownership } = this.#parts;
-    ownership.propose({ type: 'register', vm, host }, REGISTER_TIMEOUT_MS, (answered) => {
-      const entry = entryOf(vm, host, answered);
-      if (!entry.ok) return done(entry);
-      const { epoch } = entry.value;
-      // If the VM's epoch in the log is no longer the one just returned, register again: an
-      // `unregister` for an earlier process of the VM may have been applied right after this
-      // registration.
-      const verdict = ownership.get(vm)?.epoch === epoch ? this.#verdict(entry.value) : 'renew';
-      if (verdict === 'migrating' || this.#isArriving(vm)) {
-        return done(failed(guestState(`"${vm}" is in a migration`)));
-      }
-      if (verdict === 'start') return done(succeeded({ epoch, isKnownOff: true }));
-      if (verdict === 'mayRun' && adoptsProcess) {
-        return done(succeeded({ epoch, isKnownOff: false }));
-      }
-      if (verdict === 'mayRun' || !mayRenew) return done(failed(unrecorded(vm, host)));
-      ownership.propose({ type: 'unregister', vm, host, epoch }, REGISTER_TIMEOUT_MS, (freed) => {
-        if (freed.ok) this.#register(candidate, false, done);
-        else done(freed);
-      });
-    });
+  #step(run: Run, input: AdoptInput): void {
+    for (const effect of run.core.step(input)) this.#perform(run, effect);
+  }
+
+  #perform(run: Run, effect: AdoptEffect): void {
+    const { ownership, offNotes } = this.#parts;
+    const { name } = run.candidate;
+    const step = (input: AdoptInput): void => this.#step(run, input);
+    switch (effect.type) {
+      case 'propose':
+        return ownership.propose(effect.command, REGISTER_TIMEOUT_MS, (outcome) =>
+          step({ type: 'answered', outcome }),
+        );
+      case 'open':
+        return this.#open(run.candidate, (opened) => {
+          if (opened.ok) run.guest = opened.value;
+          step({ type: 'opened', outcome: opened.ok ? succeeded(opened.value.reference) : opened });
+        });
+      case 'manage':
+        return this.#manage(guestOf(run), effect.epoch, (outcome) =>
+          step({ type: 'managed', outcome }),
+        );
+      case 'kill':
+        return guestOf(run).kill((outcome) => step({ type: 'killed', outcome }));
+      case 'detach':
+        return guestOf(run).detach();
+      case 'dropOffNote':
+        return offNotes.drop(name);
+      case 'unregister':
+        return this.#unregister(name, effect.epoch);
+      case 'finish':
+        this.#names.delete(name);
+        return run.done(effect.outcome);
+    }
+  }
+
+  #verdictOnRegistered(entry: VmOwnership): StartVerdict {
+    if (this.#isArriving(entry.vm)) return 'migrating';
+    // An `unregister` for an earlier process may have been applied right after this registration.
+    const isCurrent = this.#parts.ownership.get(entry.vm)?.epoch === entry.epoch;
+    return isCurrent ? this.#verdict(entry) : 'renew';
   }
 
   #verdict(entry: VmOwnership): StartVerdict {
@@ -196,25 +184,6 @@ export class Adoption {
   }
 
   /**
-   * Undoes a failed adoption: detaches from a process that was already running, or kills one that
-   * the adoption started. If the kill fails, the VM stays registered and is assumed to be possibly
-   * running.
-   */
-  #takeBack({ name, adoptsProcess }: Candidate, guest: Guest, done: Completion<void>): void {
-    if (adoptsProcess === true) {
-      guest.detach();
-      return done(succeeded(undefined));
-    }
-    guest.kill((killed) => {
-      if (!killed.ok) {
-        this.#parts.offNotes.drop(name);
-        guest.detach();
-      }
-      done(killed);
-    });
-  }
-
-  /**
    * Removes the VM from the replicated log after a failed adoption. The proposal has no timeout,
    * because the name of a VM that never ran must not stay taken.
    */
@@ -225,55 +194,7 @@ export class Adoption {
   }
 }
 
-function entryOf(
-  name: string,
-  host: string,
-  answered: Outcome<OwnershipAnswer>,
-): Outcome<VmOwnership> {
-  if (!answered.ok) return answered;
-  const { value } = answered;
-  if (value.ok && value.vm !== null) return succeeded(value.vm);
-  const owner = value.vm?.owner;
-  if (owner !== undefined && owner !== host) {
-    return failed(
-      new DwcpError(
-        'ERR_DWCP_NOT_OWNER',
-        `the VM "${name}" is owned by "${owner}", so this host cannot run a VM of that name`,
-        {
-          hint: `Choose another name, or migrate the VM from "${owner}". If "${owner}" is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
-        },
-      ),
-    );
-  }
-  return failed(
-    new DwcpError(
-      'ERR_DWCP_LIMIT',
-      `cannot register "${name}": the cluster is at its limit of VMs`,
-      {
-        hint: 'Stop a VM that is no longer needed.',
-      },
-    ),
-  );
-}
-
-function guestState(message: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', message, {
-    hint: 'See the state of the VM with: dwcp vm list',
-  });
-}
-
-function unrecorded(vm: string, host: string): DwcpError {
-  const what = `"${vm}" may still run on "${host}": the cluster lists the VM on that host, but the agent there has no record of its process and cannot check or stop it`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
-  });
-}
-
-function leftRunning({ reference }: Guest, cause: DwcpError, unkilled: DwcpError): DwcpError {
-  const { name, pid } = reference;
-  const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be killed: ${unkilled.message}`;
-  return new DwcpError(cause.code, what, {
-    hint: `Kill that process, and then run: dwcp vm stop ${shellQuote(name)} --already-off`,
-    cause,
-  });
+function guestOf({ guest }: Run): Guest {
+  assert(guest !== null, 'the guest was opened');
+  return guest;
 }

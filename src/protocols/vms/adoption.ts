@@ -1,0 +1,199 @@
+/**
+ * Brings one process of a VM under this host's management. The VM is registered in the log before
+ * its process starts, so nothing starts without a quorum. If the start fails, the VM is unregistered
+ * once its process is gone.
+ */
+import type { GuestReference } from '../../ports/hypervisor.ts';
+import { assert } from '../../util/assert.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import type { StartVerdict } from '../ownership/custody.ts';
+import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
+import { Phases, type Transitions } from '../phases.ts';
+
+export interface Adoptee {
+  readonly name: string;
+  /**
+   * True if `open` attaches to a running process. That cannot create a second copy, and the process
+   * is never killed on failure.
+   */
+  readonly adoptsProcess?: boolean;
+  /**
+   * libvirt has the process, so it outlives a crash of this agent during the start. If `open` fails
+   * with `ERR_DWCP_OUTCOME_UNKNOWN`, the VM may be running and stays registered.
+   */
+  readonly isDomain?: boolean;
+}
+
+export type AdoptInput =
+  | { readonly type: 'begin' }
+  | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
+  | { readonly type: 'opened'; readonly outcome: Outcome<GuestReference> }
+  | { readonly type: 'managed' | 'killed'; readonly outcome: Outcome<unknown> };
+
+export type AdoptEffect =
+  | { readonly type: 'propose'; readonly command: OwnershipCommand }
+  | { readonly type: 'open' | 'kill' | 'detach' }
+  /** The process could not be killed, so this host no longer knows that the VM is off. */
+  | { readonly type: 'dropOffNote' }
+  | { readonly type: 'manage' | 'unregister'; readonly epoch: number }
+  | { readonly type: 'finish'; readonly outcome: Outcome<string> };
+
+type Effects = readonly AdoptEffect[];
+type Phase = 'new' | 'registering' | 'renewing' | 'opening' | 'managing' | 'killing' | 'ended';
+
+const TRANSITIONS: Transitions<Phase> = {
+  new: ['registering'],
+  registering: ['renewing', 'opening', 'ended'],
+  renewing: ['registering', 'ended'],
+  opening: ['managing', 'ended'],
+  managing: ['killing', 'ended'],
+  killing: ['ended'],
+  ended: [],
+};
+
+export class Adopt {
+  readonly #adoptee: Adoptee;
+  readonly #host: string;
+  readonly #verdictOn: (entry: VmOwnership) => StartVerdict;
+  readonly #phases = new Phases<Phase>('an adoption', TRANSITIONS, 'new');
+  #hasRenewed = false;
+  #epoch = 0;
+  /** No other process of the VM can be running here, so a failure may unregister it again. */
+  #isKnownOff = false;
+  #process: GuestReference | null = null;
+  #failure: DwcpError | null = null;
+
+  constructor(adoptee: Adoptee, host: string, verdictOn: (entry: VmOwnership) => StartVerdict) {
+    this.#adoptee = adoptee;
+    this.#host = host;
+    this.#verdictOn = verdictOn;
+  }
+
+  step(input: AdoptInput): Effects {
+    switch (input.type) {
+      case 'begin':
+        return this.#register();
+      case 'answered':
+        if (this.#phases.is('registering')) return this.#registered(input.outcome);
+        return input.outcome.ok ? this.#register() : this.#finish(input.outcome);
+      case 'opened':
+        if (!input.outcome.ok) return this.#undo(input.outcome.error);
+        this.#process = input.outcome.value;
+        return this.#enter('managing', { type: 'manage', epoch: this.#epoch });
+      case 'managed':
+        if (input.outcome.ok) return this.#finish(succeeded(this.#adoptee.name));
+        return this.#takeBack(input.outcome.error);
+      case 'killed':
+        return this.#killed(input.outcome);
+    }
+  }
+
+  #register(): Effects {
+    const command = { type: 'register', vm: this.#adoptee.name, host: this.#host } as const;
+    return this.#enter('registering', { type: 'propose', command });
+  }
+
+  #registered(answered: Outcome<OwnershipAnswer>): Effects {
+    const { name: vm, adoptsProcess } = this.#adoptee;
+    const host = this.#host;
+    const entry = entryOf(vm, host, answered);
+    if (!entry.ok) return this.#finish(entry);
+    const verdict = this.#verdictOn(entry.value);
+    this.#epoch = entry.value.epoch;
+    this.#isKnownOff = verdict === 'start';
+    if (verdict === 'migrating')
+      return this.#finish(failed(guestState(`"${vm}" is in a migration`)));
+    if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess))
+      return this.#enter('opening', { type: 'open' });
+    if (verdict === 'mayRun' || this.#hasRenewed) return this.#finish(failed(unrecorded(vm, host)));
+    this.#hasRenewed = true;
+    const command = { type: 'unregister', vm, host, epoch: this.#epoch } as const;
+    return this.#enter('renewing', { type: 'propose', command });
+  }
+
+  /** Detaches from a process that was already running, or kills one that this adoption started. */
+  #takeBack(error: DwcpError): Effects {
+    const { adoptsProcess, isDomain } = this.#adoptee;
+    if (adoptsProcess === true) {
+      return [{ type: 'detach' }, ...(isDomain ? this.#finish(failed(error)) : this.#undo(error))];
+    }
+    this.#failure = error;
+    return this.#enter('killing', { type: 'kill' });
+  }
+
+  #killed(killed: Outcome<unknown>): Effects {
+    assert(this.#failure !== null && this.#process !== null, 'only an unmanaged process is killed');
+    if (killed.ok) return this.#undo(this.#failure);
+    const error = leftRunning(this.#process, this.#failure, killed.error);
+    return [{ type: 'dropOffNote' }, { type: 'detach' }, ...this.#finish(failed(error))];
+  }
+
+  #undo(error: DwcpError): Effects {
+    const mayBeUp = this.#adoptee.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
+    if (!this.#isKnownOff || mayBeUp) return this.#finish(failed(error));
+    return [{ type: 'unregister', epoch: this.#epoch }, ...this.#finish(failed(error))];
+  }
+
+  #finish(outcome: Outcome<string>): Effects {
+    return this.#enter('ended', { type: 'finish', outcome });
+  }
+
+  #enter(phase: Phase, effect: AdoptEffect): Effects {
+    this.#phases.enter(phase);
+    return [effect];
+  }
+}
+
+function entryOf(
+  name: string,
+  host: string,
+  answered: Outcome<OwnershipAnswer>,
+): Outcome<VmOwnership> {
+  if (!answered.ok) return answered;
+  const { value } = answered;
+  if (value.ok && value.vm !== null) return succeeded(value.vm);
+  const owner = value.vm?.owner;
+  if (owner !== undefined && owner !== host) {
+    return failed(
+      new DwcpError(
+        'ERR_DWCP_NOT_OWNER',
+        `the VM "${name}" is owned by "${owner}", so this host cannot run a VM of that name`,
+        {
+          hint: `Choose another name, or migrate the VM from "${owner}". If "${owner}" is dead and powered off: dwcp vm claim ${shellQuote(name)} --host-is-fenced`,
+        },
+      ),
+    );
+  }
+  return failed(
+    new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `cannot register "${name}": the cluster is at its limit of VMs`,
+      {
+        hint: 'Stop a VM that is no longer needed.',
+      },
+    ),
+  );
+}
+
+export function guestState(message: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', message, {
+    hint: 'See the state of the VM with: dwcp vm list',
+  });
+}
+
+export function unrecorded(vm: string, host: string): DwcpError {
+  const what = `"${vm}" may still run on "${host}": the cluster lists the VM on that host, but the agent there has no record of its process and cannot check or stop it`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
+  });
+}
+
+function leftRunning(reference: GuestReference, cause: DwcpError, unkilled: DwcpError): DwcpError {
+  const { name, pid } = reference;
+  const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be killed: ${unkilled.message}`;
+  return new DwcpError(cause.code, what, {
+    hint: `Kill that process, and then run: dwcp vm stop ${shellQuote(name)} --already-off`,
+    cause,
+  });
+}
