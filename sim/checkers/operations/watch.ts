@@ -20,6 +20,7 @@ import { LastWrite } from './last-write.ts';
 import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
 import { watchShutdowns } from './shutdowns.ts';
+import { watchStops } from './stops.ts';
 import { Unanswered } from './unanswered.ts';
 
 export interface SiteChecks {
@@ -44,6 +45,7 @@ export function watchSite(site: Site): SiteChecks {
     watchPlans,
     watchShutdowns,
     watchStates,
+    watchStops,
   ])
     watch(site);
   return {

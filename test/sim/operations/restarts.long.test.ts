@@ -1,0 +1,55 @@
+/** The bugs that the checkers of wanted states must catch. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { calmPlan, simulate } from '../../../sim/index.ts';
+import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import { EndReports } from '../../../src/actors/node/custody/end-reports.ts';
+import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
+import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
+
+function firstViolation(): string {
+  const scenario = operationsScenario({
+    features: ['restarts', 'fencing', 'sharedDisk', 'maintenance'],
+  });
+  const idle = {
+    hosts: 3,
+    plan: calmPlan,
+    workload: { clients: 0 },
+    timing: { chaosUs: 1_000_000 },
+  };
+  for (let seed = 1; seed <= 30; seed += 1) {
+    const { violation } = simulate(scenario, { seed, ...idle });
+    if (violation !== null) return violation.message;
+  }
+  return 'none';
+}
+
+for (const [truth, lie, finding] of [
+  ['shutDown', 'crashed', /taken for a crash/],
+  ['crashed', 'shutDown', /stays off after a crash/],
+  ['stopped', 'crashed', /boots on .* after its stop/],
+] as const) {
+  it(`a report of "${lie}" instead of "${truth}" is found`, ({ mock }) => {
+    const { add } = EndReports.prototype;
+    mock.method(
+      EndReports.prototype,
+      'add',
+      function (this: EndReports, vm: string, epoch: number, ending: Ending, done?: () => void) {
+        add.call(this, vm, epoch, ending === truth ? lie : ending, done);
+      },
+    );
+    assert.match(firstViolation(), finding);
+  });
+}
+
+it('a loop that gives up after one failed start is found', ({ mock }) => {
+  const { step } = RestartLoop.prototype;
+  mock.method(
+    RestartLoop.prototype,
+    'step',
+    function (this: RestartLoop, input: Parameters<typeof step>[0]) {
+      return input.type === 'tried' && input.error !== null ? [] : step.call(this, input);
+    },
+  );
+  assert.match(firstViolation(), /stays off after a crash/);
+});
