@@ -58,7 +58,7 @@ function noQuorum(cause: string | null): string {
 function describeWaiting(waiting: readonly WaitingVm[]): readonly string[] {
   const shown = waiting
     .slice(0, WAITING_SHOWN)
-    .map(({ vm, waitsFor }) => `${vm} should run, and does not: ${waitsFor}`);
+    .map(({ vm, waitsFor }) => `${vm} should run: ${waitsFor}`);
   const more = waiting.length - shown.length;
   return more === 0 ? shown : [...shown, `${more} more VMs should run; see: dwcp vm list --all`];
 }

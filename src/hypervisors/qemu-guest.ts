@@ -102,7 +102,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const inlined = withConfigFiles(options.args, '');
       const { args, attachments = [] } = network ? definedTaps(inlined) : { args: inlined };
       if (isForeign) checkDefinedFiles({ dataDir, qemu }, name, args);
-      refuseStaleArguments(dataDir, args);
+      refuseStaleArguments(dataDir, name, args);
       const ram = new OwnRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: Inheritance): Promise<RunningQemu> =>

@@ -71,7 +71,8 @@ function left(file: string, epoch = 2, vm = 'vm1'): string {
   return file;
 }
 
-const start = (file: string) => () => refuseStaleArguments(folder, ['-drive', `file=${file}`]);
+const start = (file: string) => () =>
+  refuseStaleArguments(folder, 'vm1', ['-drive', `file=${file}`]);
 
 describe('a target', () => {
   it('is a read-only copy only where that is named, and nobody wrote to it since', () => {

@@ -115,9 +115,18 @@ test('the operator can overrule the log, until the VM has run again', () => {
   assert.match(drive(log, definition, 'c') ?? '', /\/san\/top/);
 });
 
-test('a local disk that was copied by hand starts where it was defined again', () => {
-  const log = new LoggedVm().start('a', image('/db')).stop();
-  const definition = define(log, spec('/db', 'local'), 'b');
+test("another host's file replaces a local disk only if the operator calls it current", () => {
+  const log = new LoggedVm().start('a', image('/db'));
+  const repeated = define(log, spec('/db', 'local'), 'b');
+  log.stop();
+  assert.throws(() => boot(log, repeated, 'b'), /on "a", not on "b"/);
+  assert.deepEqual(boot(log, repeated, 'a'), repeated.spec);
+  assert.throws(() => define(log, spec('/db', 'local'), 'b'), /last wrote to \/db on "a"/);
+  const definition = define(
+    log,
+    Object.assign(spec('/db', 'local'), { disksAreCurrent: true }),
+    'b',
+  );
   assert.deepEqual(boot(log, definition, 'b'), definition.spec);
   assert.throws(() => boot(log, definition, 'a'), /are on "b"/);
 });

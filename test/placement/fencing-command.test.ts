@@ -80,7 +80,12 @@ test('a fence agent gets its options on standard input, and must confirm a power
 test('no option of a fence agent can name an action, and no refusal repeats a password', () => {
   const device = { agent: 'fence_ipmilan', password: 'hunter2' };
   assert.deepEqual(FENCING.hosts.read({ a: device }), { a: device });
-  for (const flaw of [{ action: 'reboot' }, { ip: 'x\naction=off' }, { agent: '' }, { ip: [] }]) {
+  for (const flaw of [
+    { action: 'reboot' },
+    { ip: 'x\naction=off' },
+    { agent: '' },
+    { plug: 1.1 },
+  ]) {
     assert.throws(() => accept(FENCING.hosts, 'hosts', { a: { ...device, ...flaw } }), {
       message: 'hosts is not valid',
     });

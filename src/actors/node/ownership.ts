@@ -6,8 +6,9 @@
  * A notification from the log may be outdated, because a restarted node replays the whole log. So
  * before acting on a VM, the node proposes a query to the log and waits for the applied answer.
  */
+
 import type { Guest } from '../../ports/hypervisor.ts';
-import { copyVerdict } from '../../protocols/ownership/custody.ts';
+import { copyVerdict, foreignCopyVerdict } from '../../protocols/ownership/custody.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -201,9 +202,10 @@ export class NodeOwnership {
     // The log is full, or refuses this host. That says nothing about the guest, which keeps running.
     if (vm === null && (isRegistration || !outcome.value.ok)) return;
     const isForeign = this.#inherited.has(name) && this.#options.hasChangedCluster?.() === true;
-    const copy = { host, epoch: managed.epoch, isForeign, isUnlogged: this.#unlogged.has(name) };
-    const lastEpoch = ownership.history(name)?.lastEpoch ?? ownership.highestEpochGone();
-    switch (copyVerdict(copy, vm, lastEpoch)) {
+    const copy = { host, epoch: managed.epoch, isUnlogged: this.#unlogged.has(name) };
+    const history = ownership.history(name);
+    const lastEpoch = history?.lastEpoch ?? ownership.highestEpochGone();
+    switch (isForeign ? foreignCopyVerdict(host, vm, history) : copyVerdict(copy, vm, lastEpoch)) {
       case 'keep':
         return vm === null ? undefined : this.#keep(vm, context);
       case 'register':

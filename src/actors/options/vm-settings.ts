@@ -1,8 +1,7 @@
 /** Validates the settings of fencing and shutdown, for the library and the configuration file. */
 
 import type { ShutdownSettings } from '../../ports/shutdown.ts';
-import type { Fencing } from '../../ports/vms.ts';
-import { type FenceDevice } from '../../ports/vms.ts';
+import type { FenceDevice, Fencing } from '../../ports/vms.ts';
 import type { Form } from '../../util/input/form.ts';
 import { record } from '../../util/input/form.ts';
 import { argument, nodeId } from '../../util/input/name.ts';
@@ -25,7 +24,7 @@ const command: Form<readonly string[]> = {
 
 const hosts: Form<Readonly<Record<string, FenceDevice>>> = {
   allowed:
-    'a map from host names to a fence agent and its one-line options other than action, such as { host-a: { agent: fence_ipmilan, ip: 192.0.2.1 } }',
+    'a map from host names to a fence agent and its one-line options other than action, such as { host-a: { agent: fence_ipmilan, ip: 192.0.2.1 } }, with quotes around a value such as "1.10"',
   isSecret: true,
   read: (value) => {
     const byHost = record.read(value);
@@ -41,7 +40,8 @@ function isDevice(value: unknown): boolean {
   const device = record.read(value) ?? {};
   const isOption = ([name, setting]: readonly [string, unknown]): boolean =>
     /^(?!action$|option$)\w[\w-]*$/i.test(name) &&
-    ['string', 'number', 'boolean'].includes(typeof setting) &&
+    // YAML reads the outlet 1.10 as 1.1.
+    (['string', 'boolean'].includes(typeof setting) || Number.isSafeInteger(setting)) &&
     !/\p{Cc}/u.test(String(setting));
   const { agent } = device;
   return typeof agent === 'string' && agent !== '' && Object.entries(device).every(isOption);

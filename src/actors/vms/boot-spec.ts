@@ -34,10 +34,27 @@ export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Defini
   if (said.kind === 'memory') return { spec: said, images: null };
   const { disksAreCurrent: areCurrent = false, ...spec } = said;
   refusePassthroughTpm(vm, spec.args);
+  if (!areCurrent) refuseOtherCopy(vm, spec, facts);
   const host = facts.self;
   const images = spec.localDisks.length > 0 ? { host, epoch: lastEpoch(vm, host, facts) } : null;
   const revision = facts.machine.histories.get(vm)?.revision ?? 0;
   return revision === 0 ? { spec, images } : { spec, images, disks: { revision, areCurrent } };
+}
+
+/**
+ * Only the operator knows whether this host's file is a copy of a stopped VM's disk, or an unused
+ * image. Under PBFT, other voters repeat a definition without having its files.
+ */
+function refuseOtherCopy(vm: string, { localDisks }: QemuSpec, { self, machine }: DiskFacts): void {
+  if (machine.get(vm) !== null || machine.charter.era.engine === 'pbft') return;
+  for (const { file, host, movedAt } of machine.histories.get(vm)?.images ?? []) {
+    if (!localDisks.includes(file) || host === null || host === self || movedAt > 0) continue;
+    throw notCurrent(
+      vm,
+      `"${vm}" last wrote to ${file} on "${host}", not on "${self}"`,
+      `Define the VM on "${host}".`,
+    );
+  }
 }
 
 /** The only host that has the VM's current disks; null when every host sees them. */

@@ -87,15 +87,17 @@ class Restarts {
     const { known, ends, ownership } = this.#parts;
     const log = known.log();
     const matters = known.isDefined(vm) && isCurrent(end, log.histories.get(vm));
+    // An autostart that is switched on later must not act on a boot that is long past.
+    const ending = end.ending === 'shutDown' && !known.hasAutostart(vm) ? 'stopped' : end.ending;
     // Before data format 4 the report stays here, and a VM without one stays off.
-    const isOver = end.ending === 'stopped' && log.get(vm) === null;
+    const isOver = ending === 'stopped' && log.get(vm) === null;
     if (matters && !log.upgrade.isLatest && !isOver) return;
     this.#reporting.add(vm);
     const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
     if (!matters || !log.upgrade.isLatest) return context.effect(() => ends.remove(vm, end, done));
     const answered: Completion<unknown> = (answer) =>
       answer.ok ? ends.remove(vm, end, done) : done(answer);
-    context.effect(() => ownership.propose({ type: 'ended', vm, ...end }, null, answered));
+    context.effect(() => ownership.propose({ type: 'ended', vm, ...end, ending }, null, answered));
   }
 
   #perform(effect: LoopEffect, context: Context): void {

@@ -54,8 +54,6 @@ export interface LocalCopy {
    * it yet.
    */
   readonly isUnlogged: boolean;
-  /** Its epoch is another cluster's, and so says nothing here. */
-  readonly isForeign?: boolean;
 }
 
 export type CopyVerdict =
@@ -81,5 +79,20 @@ export function copyVerdict(
 ): CopyVerdict {
   if (entry?.owner === copy.host) return 'keep';
   if (copy.isUnlogged) return entry === null ? 'register' : 'namesake';
-  return entry === null && (copy.isForeign || lastEpoch <= copy.epoch) ? 'register' : 'kill';
+  return entry === null && lastEpoch <= copy.epoch ? 'register' : 'kill';
+}
+
+/**
+ * Like {@link copyVerdict}, for a process whose epoch is another cluster's, and so says nothing here.
+ * It is out of date only if this cluster has run the VM on another host.
+ */
+export function foreignCopyVerdict(
+  host: string,
+  entry: VmOwnership | null,
+  history: VmHistory | null,
+): CopyVerdict {
+  if (entry !== null) return entry.owner === host ? 'keep' : 'kill';
+  return history !== null && history.ranEpoch > 0 && history.lastOwner !== host
+    ? 'kill'
+    : 'register';
 }

@@ -304,8 +304,7 @@ export class OwnershipMachine implements Application {
 
   #remember(command: VmCommand, before: VmOwnership | null, now: VmOwnership | null): void {
     if (now === null) return this.histories.stopped();
-    // Whoever claims a VM decides whether it starts.
-    if (command.type === 'claim') this.wanted.forget(now.vm);
+    if (command.type === 'claim') this.wanted.claimed(now.vm, now.epoch, command.operator);
     if (now.epoch !== before?.epoch) return this.histories.ownerChanged(now);
     if (command.type === 'prepare' && command.copiesDisks) {
       this.histories.copyPrepared(now.vm, command.migrationId);

@@ -13,10 +13,10 @@ const ENDINGS = [
   'fenced',
   /** It ended with its host, or while no agent watched it. */
   'hostDown',
+  /** Its hypervisor has not said whether it shut down or crashed. */
+  'unexplained',
   /** Its guest powered off, or somebody ended it through its hypervisor. */
   'shutDown',
-  /** Its hypervisor could not say whether it shut down or crashed. */
-  'unexplained',
   'crashed',
   /** It crashed too often to be restarted again. */
   'crashLoop',
@@ -103,6 +103,14 @@ export class WantedStates {
   ran(vm: string, ranEpoch: number): void {
     const end = this.#ends.get(vm);
     if (end === undefined || hasRunSince(end, ranEpoch)) this.forget(vm);
+  }
+
+  /** Whoever claims a VM decides whether it starts, but a failover yields to a stop that came first. */
+  claimed(vm: string, epoch: number, operator: string): void {
+    const end = this.#ends.get(vm);
+    this.forget(vm);
+    const isStopped = end?.ending === 'stopped' && end.epoch === epoch - 1;
+    if (isStopped && operator === 'fencing') this.#ends.set(vm, end);
   }
 
   forget(vm: string): void {

@@ -1,8 +1,11 @@
 /** The order of failovers. In each round the leader tries every VM of the dead hosts once, urgent VMs first. */
+
 import { PRIORITY_WEIGHTS, type VmRules } from '../../ports/placement.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
+import { COMMAND_FAILED } from './fence.ts';
 import type { HostKnowledge } from './procedure.ts';
+import { isStopping } from './restart/wanted.ts';
 
 export type QueueInput =
   /**
@@ -23,11 +26,17 @@ type Phase = 'idle' | 'trying';
 
 const TRANSITIONS: Transitions<Phase> = { idle: ['trying'], trying: ['idle'] };
 
+/** A failed attempt to fence costs every host an entry in the log. */
+const ROUNDS_SKIPPED = 5;
+
 export class FailoverQueue {
   readonly #known: HostKnowledge;
   readonly #priorityOf: (vm: string) => VmRules['priority'];
   readonly #phases = new Phases<Phase>('the failover queue', TRANSITIONS, 'idle');
   #round: string[] = [];
+  #rounds = 0;
+  /** The round from which each host that nobody could fence is tried again. */
+  readonly #retryRounds = new Map<string, number>();
   /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
   readonly #obstacles = new Map<string, string>();
 
@@ -39,7 +48,23 @@ export class FailoverQueue {
   step(input: QueueInput): readonly QueueEffect[] {
     if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input.hosts) : [];
     this.#phases.enter('idle');
-    return [...this.#warning(input.vm, input.outcome), ...this.#next()];
+    const { vm, outcome } = input;
+    const isUnfenced = !outcome.ok && outcome.error.code === COMMAND_FAILED;
+    const affected = [vm, ...(isUnfenced ? this.#postponeHostOf(vm) : [])];
+    return [...affected.flatMap((each) => this.#warning(each, outcome)), ...this.#next()];
+  }
+
+  /** Returns the other VMs of that host, which leave this round. */
+  #postponeHostOf(vm: string): readonly string[] {
+    const host = this.#ownerOf(vm);
+    const others = this.#round.filter((each) => this.#ownerOf(each) === host);
+    this.#round = this.#round.filter((each) => this.#ownerOf(each) !== host);
+    this.#retryRounds.set(host, this.#rounds + ROUNDS_SKIPPED);
+    return others;
+  }
+
+  #ownerOf(vm: string): string {
+    return this.#known.log().get(vm)?.owner ?? '';
   }
 
   #beginRound(hosts: readonly string[]): readonly QueueEffect[] {
@@ -48,10 +73,18 @@ export class FailoverQueue {
     const { leader } = this.#known.group();
     if (leader !== null && this.#known.deadHosts().includes(leader)) return [{ type: 'pokeLog' }];
     const entries = hosts.length === 0 ? [] : this.#known.log().list();
-    const vms = hosts.flatMap((host) => entries.filter(({ owner }) => owner === host));
+    const vms = hosts
+      .flatMap((host) => entries.filter(({ owner }) => owner === host))
+      .filter(({ vm }) => !isStopping(vm, this.#known));
     if (vms.length === 0) this.#obstacles.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
-    this.#round = vms.map(({ vm }) => vm).sort((a, b) => weightOf(b) - weightOf(a));
+    this.#rounds += 1;
+    for (const [host, round] of this.#retryRounds)
+      if (round <= this.#rounds) this.#retryRounds.delete(host);
+    this.#round = vms
+      .filter(({ owner }) => !this.#retryRounds.has(owner))
+      .map(({ vm }) => vm)
+      .sort((a, b) => weightOf(b) - weightOf(a));
     return this.#next();
   }
 

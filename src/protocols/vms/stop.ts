@@ -18,7 +18,7 @@ import {
   type VmInput,
   type VmRequest,
 } from './procedure.ts';
-import { awaitsStop } from './restart/wanted.ts';
+import { awaitsStop, isStopping, lastEnd } from './restart/wanted.ts';
 
 type Phase = 'surveying' | 'stopping' | 'awaitingLog';
 
@@ -35,6 +35,8 @@ export class Stop extends Procedure<Phase, VmPlace> {
   /** The VM's owner and epoch when the command arrived. */
   #host = '';
   #epoch = 0;
+  /** The owner is away, but had reported that the VM ended. So only its wanted state is left to change. */
+  #isOwnerAway = false;
 
   constructor(vm: string, options: StopOptions, known: HostKnowledge) {
     super(vm, known, TRANSITIONS);
@@ -52,6 +54,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
         // With `--already-off`, refuse if any host still has a process of the VM. Unregistering the
         // VM would destroy a frozen copy on another host, which may be the last copy.
         const refusal = this.#options.alreadyOff ? secondCopy(vm, host, input.cluster) : null;
+        this.#isOwnerAway = this.#hasEndedOnAbsentHost();
         return refusal === null ? this.#ask() : this.fail(refusal);
       }
       case 'stopping':
@@ -89,6 +92,15 @@ export class Stop extends Procedure<Phase, VmPlace> {
     return { owner: isSettledHere ? known.self : lastOwner, epoch: lastEpoch };
   }
 
+  #hasEndedOnAbsentHost(): boolean {
+    const { vm, known } = this;
+    const end = lastEnd(vm, known);
+    const hasEnded = awaitsStop(vm, known) && end?.epoch === this.#epoch && end.ending !== 'fenced';
+    return (
+      hasEnded && trustsPeers(known) && this.#host !== known.self && !known.isLinked(this.#host)
+    );
+  }
+
   #ask(): VmEffects<VmPlace> {
     const { vm } = this;
     const { force = false, alreadyOff } = this.#options;
@@ -96,7 +108,8 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const request: VmRequest = alreadyOff
       ? { type: 'alreadyOff', vm, epoch }
       : { type: 'stop', vm, force, epoch };
-    return this.enter('stopping', { type: 'ask', host: this.#host, request });
+    const host = this.#isOwnerAway ? this.known.self : this.#host;
+    return this.enter('stopping', { type: 'ask', host, request });
   }
 
   /**
@@ -104,6 +117,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
    * been started again.
    */
   #isApplied(): boolean {
+    if (this.#isOwnerAway && isStopping(this.vm, this.known)) return true;
     const entry = this.known.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);
   }
@@ -111,6 +125,6 @@ export class Stop extends Procedure<Phase, VmPlace> {
 
 function stillOn(vm: string): DwcpError {
   const what = `"${vm}" was asked to power off, and has not done so within ${APPLIED_WITHIN_MS / 1000} s`;
-  const hint = `Give the guest more time, or end its process: dwcp vm stop ${shellQuote(vm)} --force`;
+  const hint = `It is not restarted once it ends. Give the guest more time, or end its process: dwcp vm stop ${shellQuote(vm)} --force`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
 }

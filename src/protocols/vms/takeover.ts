@@ -6,7 +6,7 @@
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
-import { bootAction, refusalOfHost } from './boot.ts';
+import { bootAction, notWanted, refusalOfHost } from './boot.ts';
 import { COMMAND_FAILED } from './fence.ts';
 import {
   type FenceProof,
@@ -17,6 +17,7 @@ import {
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
+import { isStopping } from './restart/wanted.ts';
 
 type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'claiming' | 'booting';
 
@@ -125,6 +126,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
    */
   #spec(): Outcome<StoredSpec> {
     const { self, hasProcess, bootSpec, domains } = this.known;
+    if (isStopping(this.vm, this.known)) return failed(notWanted(this.vm));
     const mayBeHere = hasProcess(this.vm) || domains.isMigrating(this.vm);
     return mayBeHere ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
   }

@@ -64,7 +64,7 @@ test('a failed command proves nothing, and is repeated after a pause', () => {
   scene.nowUs = 10_000;
   scene.prove('v');
   assert.match(scene.end(1, 'no route'), /no route/);
-  assert.match(scene.prove('v'), /has not passed/);
+  assert.match(scene.prove('v'), /cannot fail over yet: no route/);
   scene.nowUs = 20_000;
   assert.deepEqual([scene.prove('v'), scene.end(2)], ['runCommand 2', 'v off under 1']);
 });

@@ -7,12 +7,15 @@ import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
 import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
+import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
 import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
 import { isRestartWanted, waitingVms } from '../../../src/protocols/vms/restart/wanted.ts';
 import { procedureFor } from '../../../src/protocols/vms/serve.ts';
+import { Stop } from '../../../src/protocols/vms/stop.ts';
+import { Takeover } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import { BEGIN, DONE, Scene, SPEC, shown, steps } from './scene.ts';
+import { BEGIN, DONE, Scene, SPEC, shown, steps, surveyed } from './scene.ts';
 
 const SECOND = 1_000_000;
 const UPGRADE = { type: 'upgrade', host: 'a', identity: 'a'.repeat(32) } as const;
@@ -113,6 +116,25 @@ test('a stop is logged first, and also ends a restart in progress', () => {
   scene.pendingEnds.set('x', { host: 'a', epoch: 1, ending: 'stopped', bootId: null });
   assert.match(refusalToOpen('x', boot, scene.known)?.message ?? '', /stopped/);
   assert.deepEqual(steps(stop, DONE, DONE), ['ended', 'unregister']);
+});
+
+test('a VM that went down with its host can be stopped without it, and then does not fail over', () => {
+  const scene = ended('stopped');
+  const { log, known } = scene;
+  log.apply({ type: 'register', vm: 'x', host: 'c' });
+  report(scene, 2, 'hostDown', 'c');
+  scene.dead = ['c'];
+  const due = () => new FailoverQueue(known, () => 'normal').step({ type: 'due', hosts: ['c'] });
+  assert.equal(due().length, 1);
+  const takeover = new Takeover('x', known);
+  const proof = { owner: 'c', epoch: 2, bootCount: undefined };
+  assert.equal(steps(takeover, BEGIN, DONE, DONE, { type: 'fenced', proof }).at(-1), 'claim');
+  const stop = new Stop('x', {}, known);
+  assert.deepEqual(steps(stop, BEGIN, surveyed({ a: [] })), ['survey', 'stop a']);
+  report(scene, 2, 'stopped');
+  assert.deepEqual([shown(stop.step(DONE)), due()], ['ok', []]);
+  log.apply({ type: 'claim', vm: 'x', host: 'a', epoch: 2, operator: 'fencing' });
+  assert.equal(shown(takeover.step(DONE)), 'ERR_DWCP_GUEST_STATE');
 });
 
 test('with fencing a restart tries other hosts and backs off, while autostart keeps its host', () => {

@@ -16,9 +16,9 @@ export function reportExit(
   reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
   if (!ends) return;
   // The hypervisor needs a moment to tell. Until then, nothing may restart the VM.
-  ends.add(name, epoch, guest.hasCrashed === undefined ? 'crashed' : 'shutDown');
+  ends.add(name, epoch, guest.hasCrashed === undefined ? 'crashed' : 'unexplained');
   guest.hasCrashed?.((crashed) => {
-    if (!crashed.ok || crashed.value === null) ends.add(name, epoch, 'unexplained');
-    else if (crashed.value) ends.add(name, epoch, 'crashed');
+    if (crashed.ok && crashed.value !== null)
+      ends.add(name, epoch, crashed.value ? 'crashed' : 'shutDown');
   });
 }

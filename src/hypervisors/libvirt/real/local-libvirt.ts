@@ -37,7 +37,7 @@ export function realLocalLibvirt(
     overlays: new RealOverlaySearch(),
     checkFiles: (name, spec, done) =>
       complete(async () => {
-        refuseStaleDisks(new ImageRecords(dataDir), parseXml(spec.xml));
+        refuseStaleDisks(new ImageRecords(dataDir).checked(name), parseXml(spec.xml));
         await refuseUnknownOverlays(name, writtenFiles(spec), spec.unusedOverlays);
       }, done),
   });

@@ -34,7 +34,7 @@ export async function checkBoot(
   const { args, attachments } = definedTaps(defined);
   checkDefinedFiles(host, vm, args);
   await requireNeeds(filesToBoot(args), 'start');
-  refuseStaleArguments(dataDir, args);
+  refuseStaleArguments(dataDir, vm, args);
   const confinement = await confinementIn(vm, args);
   await admitAccount(vm, confinement, qemu.allow);
   if (confinement.account !== null) await checkOwners(vm, confinement.account, args);

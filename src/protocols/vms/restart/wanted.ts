@@ -22,6 +22,13 @@ export function lastEnd(vm: string, { log, pendingEnds }: HostKnowledge): RunEnd
   return own && isCurrent(own, log().histories.get(vm)) && supersedes(own, logged) ? own : logged;
 }
 
+/** Whether an operator has stopped the VM's present run, which its host has not unregistered. */
+export function isStopping(vm: string, { log }: HostKnowledge): boolean {
+  const end = log().wanted.ends.get(vm);
+  const entry = log().get(vm);
+  return end?.ending === 'stopped' && (end.epoch === entry?.epoch || entry?.by.type === 'claimed');
+}
+
 export function endedVms({ log, pendingEnds }: HostKnowledge): readonly string[] {
   return [...new Set([...log().wanted.ends.keys(), ...pendingEnds().keys()])];
 }

@@ -14,12 +14,12 @@ import { driveSettings } from '../../launch/drive-names.ts';
  * Throws if QEMU's arguments name an out-of-date disk image. Call it before QEMU starts, so that
  * such an image is never modified.
  */
-export function refuseStaleArguments(dataDir: string, args: readonly string[]): void {
+export function refuseStaleArguments(dataDir: string, vm: string, args: readonly string[]): void {
   const texts = readCommandLine(args).flatMap((option) => {
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];
   });
   refuseStale(
-    new ImageRecords(dataDir),
+    new ImageRecords(dataDir).checked(vm),
     texts.map((text) => resolve(text)),
   );
 }

@@ -70,6 +70,12 @@ export class ImageRecords implements ImageRecordStore {
     return newestFirst(reads);
   }
 
+  /** Throws unless every record of the VM can be read. */
+  checked(vm: string): this {
+    this.of(vm);
+    return this;
+  }
+
   #examine(vm: string): readonly RecordRead<StoredRecord>[] {
     const directory = this.directoryOf(vm);
     return listRecordFiles(directory)

@@ -1,0 +1,60 @@
+/** One cluster never becomes two. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { allowNewCluster, joinInstead, rememberPeers } from '../../src/actors/assembly/founder.ts';
+import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
+import type { StartNodeOptions } from '../../src/api.ts';
+import { areSiblings } from '../../src/protocols/consensus/introduction.ts';
+import { foreignCopyVerdict } from '../../src/protocols/ownership/custody.ts';
+import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
+
+const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-founder-'));
+after(() => rmSync(dataDir, { recursive: true }));
+
+test('a host that founded its cluster alone only joins once it has had a peer', async () => {
+  const identity = { certFile: join(dataDir, 'a.pem'), keyFile: '', caFile: '' };
+  const options: StartNodeOptions = {
+    id: 'a',
+    dataDir,
+    identity,
+    listen: { host: '', port: 0 },
+    peers: [],
+  };
+  const formerPeers = [{ id: 'b', host: '192.0.2.2', port: 7000 }];
+  const log = { machine: new OwnershipMachine({ initialVoters: ['a', 'b'] }), hostListeners: [] };
+  const group = { voters: [], join: true };
+  assert.deepEqual(await joinInstead(options), {});
+  rememberPeers(options, { log, peers: { list: () => formerPeers } } as unknown as SpawnedNode);
+  assert.deepEqual(await joinInstead(options), { formerPeers, group });
+  writeFileSync(`${identity.certFile}.peers`, '{');
+  assert.deepEqual(await joinInstead(options), { formerPeers: [], group });
+  allowNewCluster(options);
+  assert.deepEqual(await joinInstead(options), {});
+});
+
+test('separate recoveries of one cluster are siblings, at any depth', () => {
+  const cluster = (line: string) => ({
+    identity: line.slice(-1),
+    formerIdentities: [...line.slice(0, -1)],
+    directoryId: '',
+    starts: [],
+  });
+  const siblings = ['o', 'oa', 'oab', 'oabc', 'oad', 'oe', 'oef', 'x', 'xy'].filter((line) =>
+    areSiblings(cluster('oab'), cluster(line)),
+  );
+  assert.deepEqual(siblings, ['oad', 'oe', 'oef']);
+});
+
+test('a VM from another cluster is kept, unless this one has run it elsewhere', () => {
+  const log = new OwnershipMachine();
+  const verdict = (vm: string) => foreignCopyVerdict('c', log.get(vm), log.histories.get(vm));
+  const run = { vm: 'web', host: 'a', epoch: 1 };
+  log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) });
+  log.apply({ type: 'register', ...run });
+  log.apply({ type: 'ran', ...run, images: [] });
+  log.apply({ type: 'unregister', ...run });
+  assert.deepEqual([verdict('db'), verdict('web')], ['register', 'kill']);
+});
