@@ -5,8 +5,9 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
 import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
-import { qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
+import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import { listRecordFiles, readRecordFile } from '../../src/hypervisors/record-file.ts';
 import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
 import { AssertionError } from '../../src/util/assert.ts';
@@ -52,3 +53,18 @@ test("a bug is never reported as a VM's failure", () => {
   assert.equal(guestError(new TypeError('x is undefined')).code, 'ERR_DWCP_INTERNAL');
   assert.throws(() => guestError(new AssertionError('no')), AssertionError);
 });
+
+for (const [signal, isCrash] of [
+  ['SIGKILL', true],
+  ['SIGTERM', false],
+] as const) {
+  test(`the exit of a QEMU on ${signal} is ${isCrash ? 'a' : 'no'} crash`, async () => {
+    const args =
+      '-machine pc -accel tcg,tb-size=8 -m 32M -nic none -display none -vga none -S'.split(' ');
+    const guest = await qemuGuest({ name: signal, qemu: await demoQemu(), args }).open({ dataDir });
+    process.kill(guest.reference.pid, signal);
+    await new Promise((resolve) => guest.onExit(resolve));
+    assert.equal(await promised((done) => guest.hasCrashed?.(done)), isCrash);
+    await promised((done) => guest.kill(done));
+  });
+}

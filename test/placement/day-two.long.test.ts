@@ -88,7 +88,11 @@ test('after a reboot only the autostart VM runs again, in a new epoch', async ()
   assert.ok(((await at('b').guests())[0]?.epoch ?? 0) > epoch);
 });
 
-test('status --check passes with a quorum, and fails without', async () => {
+test('status --check fails while a VM should run or the quorum is lost, and passes otherwise', async () => {
+  const isNamed = () =>
+    /^problem: plain should run: it went down with b/m.test(dwcp('a', 'status', '--check').stdout);
+  await until(isNamed, 'status names the VM that stayed off');
+  await at('a').stopVm('plain', false);
   await until(async () => (await at('a').status()).health?.problems.length === 0, 'a is healthy');
   assert.equal(dwcp('a', 'status', '--check').status, 0);
   await powerOff('b');

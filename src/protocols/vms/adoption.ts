@@ -61,7 +61,7 @@ export class Adopt {
   #epoch = 0;
   /** No other process of the VM can be running here, so a failure may unregister it again. */
   #isKnownOff = false;
-  #process: GuestReference | null = null;
+  #opened: GuestReference | null = null;
   #failure: DwcpError | null = null;
 
   constructor(adoptee: Adoptee, host: string, verdictOn: (entry: VmOwnership) => StartVerdict) {
@@ -79,7 +79,7 @@ export class Adopt {
         return input.outcome.ok ? this.#register() : this.#finish(input.outcome);
       case 'opened':
         if (!input.outcome.ok) return this.#undo(input.outcome.error);
-        this.#process = input.outcome.value;
+        this.#opened = input.outcome.value;
         return this.#enter('managing', { type: 'manage', epoch: this.#epoch });
       case 'managed':
         if (input.outcome.ok) return this.#finish(succeeded(this.#adoptee.name));
@@ -123,9 +123,9 @@ export class Adopt {
   }
 
   #killed(killed: Outcome<unknown>): Effects {
-    assert(this.#failure !== null && this.#process !== null, 'only an unmanaged process is killed');
+    assert(this.#failure !== null && this.#opened !== null, 'only an unmanaged process is killed');
     if (killed.ok) return this.#undo(this.#failure);
-    const error = leftRunning(this.#process, this.#failure, killed.error);
+    const error = leftRunning(this.#opened, this.#failure, killed.error);
     return [{ type: 'dropOffNote' }, { type: 'detach' }, ...this.#finish(failed(error))];
   }
 

@@ -87,9 +87,15 @@ test('every kind of VM shuts down cleanly before its host, and fencing waits', a
     await a.powerOn();
     await lab.settled();
     await keepsWriting(a, imageOf('defined'));
-    assert.deepEqual(
-      (await lab.client('a').status()).guests.map(({ name }) => name),
-      ['defined'],
+    const running = async () =>
+      (await lab.client('a').guests())
+        .map(({ name }) => name)
+        .sort()
+        .join();
+    await until(
+      async () => (await running()) === 'defined,paused',
+      'what can fail over is back',
+      SLOWLY,
     );
     assert.doesNotMatch(await lab.dwcp('b', 'status'), /announced|shutting down/);
     assert.doesNotMatch(await a.journal(), /ordering cycle/);
@@ -156,7 +162,7 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
     await a.shutDown('reboot');
     await a.powerOn();
     await lab.settled();
-    await statusShows(a, /autostart of db is waiting.*\/srv\/vms is not mounted/);
+    await statusShows(a, /db should run.*\/srv\/vms is not mounted/);
     await assert.rejects(a.virsh('start', 'web'), refused);
     await assert.rejects(lab.dwcp('b', 'vm', 'start', 'web', '--on', 'a'), refused);
     assert.equal((await readLedger(a, '/srv/vms/db.qcow2')).boots, 0);
