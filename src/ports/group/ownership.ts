@@ -93,10 +93,7 @@ export interface ClusterView {
    * replicated data format.
    */
   readonly identity: string | null;
-  /**
-   * The hosts that have not yet started a release that supports version 3 of the replicated data
-   * format.
-   */
+  /** The hosts that have not yet started a release that supports the cluster's next data format. */
   readonly upgradeWaitsFor: readonly string[];
   /** The hosts whose replicated state differs from this host's at the same log index. */
   readonly disagreeing: readonly string[];

@@ -101,8 +101,8 @@ export class DocumentProposer {
   /** A host that has never started is not among them: it may be starting now, so calls wait. */
   #olderHosts(): readonly string[] {
     const { ownership, applied } = this.#parts;
-    if (ownership.hasCaughtUp?.() === false) return [];
     const { machine } = applied;
+    if (ownership.hasCaughtUp?.() === false || machine.isUpgraded) return [];
     return machine.upgrade.waitsFor().filter((host) => machine.bootOf(host) !== null);
   }
 
