@@ -15,6 +15,7 @@ import type { BulkTransport, ControlTransport, HostPort } from '../../ports/tran
 import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
+import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
 import { hasHadIdentity } from '../../protocols/recovery/record.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
@@ -143,6 +144,9 @@ export function spawnNode(
       });
       const opened: Completion<OpenedGroup> = (group) => {
         if (!group.ok) return done(group);
+        const { bootCount, cluster } = group.value.boot;
+        if (bootCount > 1 && !supportsFormat4(cluster.history.at(-2)?.nonce ?? ''))
+          ends?.doubtAll();
         const parted = { recovery: recovered.value, group: group.value, peers, ends };
         spawnActors(host, options, parts, parted, done);
       };

@@ -46,6 +46,10 @@ export function identityFrom(nonce: string): string {
   return nonce.slice(FORMAT_3_MARK.length).replace(FORMAT_4_MARK, '').replace('.', '');
 }
 
+export function supportsFormat4(nonce: string): boolean {
+  return nonce.endsWith(FORMAT_4_MARK);
+}
+
 export function isIdentity(text: string): boolean {
   return IDENTITY.test(text);
 }
@@ -82,7 +86,7 @@ export class Upgrade {
   waitsFor(): readonly string[] {
     if (this.#isLatest) return [];
     const supportsNext = (nonce: string): boolean =>
-      this.#identity === null ? directoryIdOf(nonce) !== null : nonce.endsWith(FORMAT_4_MARK);
+      this.#identity === null ? directoryIdOf(nonce) !== null : supportsFormat4(nonce);
     return this.#nonces().flatMap(([host, nonce]) => (supportsNext(nonce ?? '') ? [] : host));
   }
 
@@ -104,7 +108,7 @@ export class Upgrade {
    */
   admits(nonce: string, lastNonce: string | null): boolean {
     if (this.#identity === null) return true;
-    if (this.#isLatest && !nonce.endsWith(FORMAT_4_MARK)) return false;
+    if (this.#isLatest && !supportsFormat4(nonce)) return false;
     const directoryId = directoryIdOf(nonce);
     return directoryId !== null && directoryId === directoryIdOf(lastNonce ?? nonce);
   }

@@ -48,7 +48,19 @@ export class EndReports {
   /** If the report cannot be stored, it still counts until this agent stops. */
   add(vm: string, epoch: number, ending: Ending, done: Completion<void> = () => {}): void {
     const bootId = ending === 'hostDown' ? null : this.#bootId;
-    const end = { host: this.#host, epoch, ending, bootId };
+    this.#store(vm, { host: this.#host, epoch, ending, bootId }, done);
+  }
+
+  /**
+   * For the first start after an upgrade. An older release kept no stops, so a VM that has ended
+   * since it ran may have been stopped. As under that release, only autostart starts it.
+   */
+  doubtAll(): void {
+    for (const [vm, end] of this.#pending)
+      this.#store(vm, { ...end, ending: 'unexplained' }, () => {});
+  }
+
+  #store(vm: string, end: RunEnd, done: Completion<void>): void {
     if (!supersedes(end, this.#pending.get(vm) ?? null)) return done(succeeded(undefined));
     this.#pending.set(vm, end);
     this.#storage.put(PREFIX + vm, new TextEncoder().encode(JSON.stringify(end)), done);
