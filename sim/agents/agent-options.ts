@@ -1,7 +1,7 @@
 /** What a scenario can configure about its simulated agents, and the defaults. */
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
-import { type Protocol } from '../../src/actors/protocols.ts';
+import type { Protocol } from '../../src/actors/protocols.ts';
 import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';

@@ -8,7 +8,7 @@ import type { LinkSamples } from '../../system/link-samples.ts';
 import { EmbedderServices } from '../embedder/services.ts';
 import type { ActorHost } from '../host/system.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
-import { type Protocol } from '../protocols.ts';
+import type { Protocol } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
 import { StateFacade } from '../sync/state/facade.ts';
 import { RunningNode, type RunningOptions, type RunningParts } from './running-node.ts';

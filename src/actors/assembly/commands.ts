@@ -25,7 +25,13 @@ import { AdoptDomain, ReleaseDomain } from '../../protocols/vms/domains/adopt.ts
 import type { VmCore } from '../../protocols/vms/procedure.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { Stop } from '../../protocols/vms/stop.ts';
-import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  outcomeOf,
+  succeeded,
+} from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
 import { accept, listOf } from '../../util/input/form.ts';
 import { guestName, nodeId, operatorName, path } from '../../util/input/name.ts';

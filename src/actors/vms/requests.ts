@@ -1,8 +1,7 @@
 /** Validates a peer's request about a VM. */
 
 import { z } from 'zod';
-import type { VmRequest } from '../../protocols/vms/procedure.ts';
-import { type FenceProof } from '../../protocols/vms/procedure.ts';
+import type { FenceProof, VmRequest } from '../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { amount, checked, name, vmName } from '../schemas.ts';

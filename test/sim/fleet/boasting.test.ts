@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
-import { type Protocol } from '../../../src/actors/protocols.ts';
+import type { Protocol } from '../../../src/actors/protocols.ts';
 import { Group } from '../agent-group.ts';
 
 const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ prefix, spawn }) => ({

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
-import { type Protocol } from '../../../src/actors/protocols.ts';
+import type { Protocol } from '../../../src/actors/protocols.ts';
 import { nobody } from '../../../src/actors/router.ts';
 import type { ClusterView } from '../../../src/ports/group/ownership.ts';
 import type { EngineName, OwnershipAnswer } from '../../../src/protocols/ownership/types.ts';
