@@ -40,6 +40,7 @@ export type ErrorCode =
   | 'ERR_DWCP_CONFLICT' // a compare-and-set found another revision
   | 'ERR_DWCP_NO_HANDLER' // the host runs no such actor, or accepts no such stream
   | 'ERR_DWCP_HANDLER_FAILED' // the embedder's actor, stream handler or subscriber threw
+  | 'ERR_DWCP_FENCING' // a host could not power off a dead host
   | 'ERR_DWCP_INTERNAL' // a bug of dwcp ended one operation
   | 'ERR_DWCP_TIMEOUT'
   | 'ERR_DWCP_CLOSED'; // used after it was stopped

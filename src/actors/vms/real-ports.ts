@@ -27,7 +27,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
     guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
   const devices = new Map(Object.entries(fencing?.hosts ?? {}));
   return {
-    bootId: kernelBootId(),
+    bootId: kernelBootId() || 'unknown',
     volumes: realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
     check: (vm, spec) => {
       const checked = outcomeOf(() => handle(vm, spec).check?.());

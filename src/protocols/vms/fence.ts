@@ -79,7 +79,7 @@ export function shutdownWaitMs(
 }
 
 /** The code of a refusal because this host's command failed. Another host's may still work. */
-export const COMMAND_FAILED = 'ERR_DWCP_CONFIG';
+export const COMMAND_FAILED = 'ERR_DWCP_FENCING';
 /** The code of a refusal by a host that has no means of fencing at all. */
 export const NO_COMMAND = 'ERR_DWCP_UNSUPPORTED';
 

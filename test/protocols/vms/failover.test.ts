@@ -153,3 +153,19 @@ it('a failover passes over each host whose storage is not mounted', () => {
     'ERR_DWCP_NOT_MOUNTED',
   ]);
 });
+
+it('failed fencing postpones all VMs of the host, while another failure concerns one VM', () => {
+  const after = (code: DwcpError['code']) => {
+    const queue = new FailoverQueue(new Scene().known, () => 'normal');
+    const due = () => queue.step({ type: 'due', hosts: ['b'] }).length;
+    due();
+    const effects = queue.step({
+      type: 'tried',
+      vm: 'v',
+      outcome: failed(new DwcpError(code, '')),
+    });
+    return [...effects.map(({ type }) => type), ...Array.from({ length: 5 }, due)].join(' ');
+  };
+  assert.equal(after(COMMAND_FAILED), 'warn warn 0 0 0 0 1');
+  assert.equal(after('ERR_DWCP_CONFIG'), 'warn failOver 0 0 0 0 0');
+});
