@@ -68,7 +68,7 @@ export function faultyParts(failPointFile: string): FaultyParts {
 
   const wrapHypervisor = (hypervisor: Hypervisor): Hypervisor =>
     watch(hypervisor, reach, {
-      adopt: () => ['adopt', (guest) => wrapGuest(guest as Guest)],
+      adopt: () => ['adopt', (guest) => guest && wrapGuest(guest as Guest)],
       prepareIncoming: () => ['prepareIncoming', wrapIncoming],
     });
 
