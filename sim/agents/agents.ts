@@ -14,6 +14,7 @@ import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-
 import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { startLibvirtDriver } from '../hypervisor/libvirt/driver.ts';
 import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
+import { dataDirOf } from '../hypervisor/record-files.ts';
 import { simPbftParts } from '../pbft/parts.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
@@ -177,7 +178,7 @@ export class SimAgents {
         linkModeRules: modeRules,
         listen: { host: host.name, port: CONTROL_PORT },
         bulkPort: BULK_PORT,
-        dataDir: `/data/${host.name}`,
+        dataDir: dataDirOf(host),
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
         fencing: this.#options.fencing ?? {},

@@ -2,6 +2,7 @@
  * The VM processes of one simulated machine. They outlive the agent, and the next agent adopts
  * them.
  */
+
 import type { Guest, GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
 import {
   type Completion,
@@ -12,6 +13,7 @@ import {
 } from '../../src/util/errors.ts';
 import type { LocalSockets } from '../transport/bulk/local-socket.ts';
 import type { SimHost } from '../world/host.ts';
+import { storageOf } from './disk/storage.ts';
 import type { GuestLog } from './guest-log.ts';
 import { GuestProcess, type GuestProcessOptions } from './guest-process.ts';
 import { type AllowsFault, QemuFaults } from './qemu/faults.ts';
@@ -64,6 +66,7 @@ export class HostGuests {
     this.faults = world.allowsQemuFault
       ? new QemuFaults(host, world.log, world.allowsQemuFault)
       : null;
+    storageOf(host).records.beforeWrite = () => this.faults?.beforeNote();
     host.whenCrashed(() => {
       for (const process of this.processes.values()) process.forgetAgent();
     });

@@ -26,13 +26,7 @@ import { readMonitors } from './qemu/monitors.ts';
 import { Chores } from './qemu/network/chores.ts';
 import { definedTaps } from './qemu/network/defined-taps.ts';
 import { type Inheritance, VmNetworks } from './qemu/network/vm-networks.ts';
-import {
-  findRecord,
-  findReleased,
-  forgetRecords,
-  records,
-  writeRecord,
-} from './qemu/run-directory.ts';
+import { QemuRecords } from './qemu/run-directory.ts';
 import { checkArrivingFiles, checkDefinedFiles } from './qemu/startup/allowed-files.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
 import { launchWithNeeds, type NeedyStart } from './qemu/startup/host-needs.ts';
@@ -128,9 +122,11 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   if (!('qmpPath' in options)) return handle;
   const declareAgain: NonNullable<GuestHandle['declareAgain']> = ({ dataDir, pid }) => {
     if (socketOwner(options.qmpPath) !== pid) return false;
-    const found = findRecordOf(dataDir, pid);
-    if (found !== null) writeRecord(found.runDirectory, { ...found.record, sharedDisks });
-    return found !== null;
+    const found = QemuRecords.in(dataDir)
+      .readable()
+      .find(({ record }) => socketOwner(record.qmpPath) === pid);
+    found?.run.writeGuest({ ...found.record, sharedDisks });
+    return found !== undefined;
   };
   return { ...handle, declareAgain, adoptsProcess: true };
 }
@@ -156,9 +152,11 @@ async function launchOwn(
   });
 }
 
-function findRecordOf(dataDir: string, pid: number): ReturnType<typeof findRecord> {
-  const all = records(dataDir).map(({ qmpPath }) => findRecord(dataDir, qmpPath));
-  return all.find((found) => found !== null && socketOwner(found.record.qmpPath) === pid) ?? null;
+/** Removes the run directories of dead VMs that used the same QMP socket. */
+function forgetRecords(dataDir: string, qmpPath: string, except: string): void {
+  for (const { run, record } of QemuRecords.in(dataDir).readable()) {
+    if (run.directory !== except && record.qmpPath === qmpPath) removeRunDirectory(run.directory);
+  }
 }
 
 function checkOptions(options: QemuGuestOptions): void {
@@ -204,9 +202,9 @@ function running(
     });
   }
   const process = { pid, startTicks };
-  const released = findReleased(dataDir, qmpPath);
+  const released = QemuRecords.in(dataDir).find(qmpPath, 'released');
   if (released !== null) {
-    const { args, monitors = [] } = released;
+    const { args, monitors = [] } = released.record;
     return { qmpPath, process, args, monitors };
   }
   const typed = commandLine(pid).slice(1);

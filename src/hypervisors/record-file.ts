@@ -1,8 +1,10 @@
 /**
- * The small files in which the drivers describe their processes to later agents. A file that cannot
- * be read is not the same as one that was never written, so each caller decides what either means.
+ * Reads the drivers' records. A record that cannot be read is not the same as one that was never
+ * written, so each caller decides what either means.
  */
-import { readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+
+import type { RecordFiles } from '../ports/storage.ts';
+import { AssertionError } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export type RecordRead<T> =
@@ -11,10 +13,15 @@ export type RecordRead<T> =
   | { readonly type: 'unreadable'; readonly error: DwcpError };
 
 /** `parse` throws for damaged content. */
-export function readRecordFile<T>(path: string, parse: (text: string) => T): RecordRead<T> {
+export function readRecordFile<T>(
+  files: RecordFiles,
+  path: string,
+  parse: (text: string) => T,
+): RecordRead<T> {
   try {
-    return { type: 'present', value: parse(readFileSync(path, 'utf8')) };
+    return { type: 'present', value: parse(files.read(path)) };
   } catch (cause) {
+    if (cause instanceof AssertionError) throw cause;
     return isMissing(cause)
       ? { type: 'absent' }
       : { type: 'unreadable', error: unreadable(path, cause) };
@@ -27,19 +34,13 @@ export function ifPresent<T>(read: RecordRead<T>): T | null {
 }
 
 /** The names in a directory that may not exist yet. Throws if it cannot be read. */
-export function listRecordFiles(directory: string): readonly string[] {
+export function listRecordFiles(files: RecordFiles, directory: string): readonly string[] {
   try {
-    return readdirSync(directory);
+    return files.list(directory);
   } catch (cause) {
     if (isMissing(cause)) return [];
     throw unreadable(directory, cause);
   }
-}
-
-/** Atomic, but without `fsync`: the process that a record describes does not outlive the host. */
-export function writeRecordFile(path: string, text: string): void {
-  writeFileSync(`${path}.new`, text, { mode: 0o600 });
-  renameSync(`${path}.new`, path);
 }
 
 function isMissing(cause: unknown): boolean {

@@ -15,3 +15,21 @@ export interface StoredRecord {
   readonly key: string;
   readonly value: Uint8Array;
 }
+
+/**
+ * The drivers' records: small text files that describe processes and images to later agents. They
+ * are synchronous, because some are written while a VM is paused. Errors carry an errno as `code`.
+ */
+export interface RecordFiles {
+  read(path: string): string;
+  list(directory: string): readonly string[];
+  /**
+   * Atomic. Only a `durable` record is certain to survive a power loss, which the record of a
+   * process need not.
+   */
+  write(path: string, text: string, durability?: 'durable'): void;
+  makeDirectory(path: string, durability?: 'durable'): void;
+  rename(from: string, to: string): void;
+  /** Succeeds if there is no such file. */
+  remove(path: string, durability?: 'durable'): void;
+}

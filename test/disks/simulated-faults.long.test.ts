@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimImage } from '../../sim/hypervisor/disk/image.ts';
-import { SimImageRecords } from '../../sim/hypervisor/disk/records.ts';
 import { SimDiskWriter } from '../../sim/hypervisor/disk/writer.ts';
 import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 import { DiskSender } from '../../src/hypervisors/vmm/disks/disk-sender.ts';
+import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { assertFound, planted } from '../sim/planted.ts';
 
 const small = { timing: { chaosUs: 4_000_000 }, workload: { operations: 100 } };
@@ -32,22 +32,22 @@ test('a writer that outlives the commit is caught', () => {
 });
 
 test('an image that is left without a stale mark is caught', () => {
-  const { write } = SimImageRecords.prototype;
-  const forgetful: typeof write = function (this: SimImageRecords, record) {
+  const { write } = ImageRecords.prototype;
+  const forgetful: typeof write = function (this: ImageRecords, record) {
     if (record.state !== 'left') write.call(this, record);
   };
   const found = () =>
     assertFound({ checker: 'image-records', pattern: /not marked/, seeds: 20, run });
-  planted(SimImageRecords.prototype, 'write', () => forgetful, found);
+  planted(ImageRecords.prototype, 'write', () => forgetful, found);
 });
 
 test('a stale mark that a full disk kept after an abort is cleared later', () => {
-  const { write } = SimImageRecords.prototype;
+  const { write } = ImageRecords.prototype;
   let isFull = false;
   let refusedRevocations = 0;
   // Fail every write of a `left` record after it is stored, and also the write that would revoke
   // it.
-  const filling: typeof write = function (this: SimImageRecords, record) {
+  const filling: typeof write = function (this: ImageRecords, record) {
     if (isFull && record.state === 'here') {
       isFull = false;
       refusedRevocations += 1;
@@ -59,7 +59,7 @@ test('a stale mark that a full disk kept after an abort is cleared later', () =>
     throw new Error('ENOSPC');
   };
   planted(
-    SimImageRecords.prototype,
+    ImageRecords.prototype,
     'write',
     () => filling,
     () => {

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
+import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
 import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import { listRecordFiles, readRecordFile } from '../../src/hypervisors/record-file.ts';
@@ -22,10 +23,10 @@ test('a record is present, absent or unreadable', () => {
   writeFileSync(join(dataDir, 'truncated'), '');
   mkdirSync(join(dataDir, 'directory'));
   const types = ['whole', 'missing', 'truncated', 'directory'].map(
-    (name) => readRecordFile(join(dataDir, name), JSON.parse).type,
+    (name) => readRecordFile(HOST_RECORDS, join(dataDir, name), JSON.parse).type,
   );
   assert.deepEqual(types, ['present', 'absent', 'unreadable', 'unreadable']);
-  assert.deepEqual(listRecordFiles(join(dataDir, 'missing')), []);
+  assert.deepEqual(listRecordFiles(HOST_RECORDS, join(dataDir, 'missing')), []);
 });
 
 test('a QEMU with a missing or damaged record is gone only once its process is', async () => {

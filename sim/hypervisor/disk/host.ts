@@ -10,7 +10,7 @@ import type { HostGuests } from '../host-guests.ts';
 import { existing, simImageFiles } from './files.ts';
 import type { SimImage } from './image.ts';
 import { SimDiskReader } from './reader.ts';
-import { SimImageRecords } from './records.ts';
+import { imageRecordsOf } from './records.ts';
 import { type HostStorage, storageOf } from './storage.ts';
 import { receiveSurvey, sendSurvey } from './surveys.ts';
 import { simVolumeHost } from './volumes.ts';
@@ -21,7 +21,7 @@ export function simDiskHost(guests: HostGuests): DiskHost {
   return {
     files: simImageFiles(guests),
     volumes: simVolumeHost(guests.host),
-    records: new SimImageRecords(guests.host, () => guests.faults?.beforeNote()),
+    records: imageRecordsOf(guests.host),
     openReader: (disk, lane, socketPath) => new SimDiskReader(guests, disk, lane, socketPath),
     openSourceImage: ({ file }, digestKey) => ({
       digests: (firstPage, pageCount, done) =>

@@ -2,8 +2,10 @@
  * The image files of a simulated world, on hosts' local disks or on the shared volume. They outlive
  * every process.
  */
+
 import type { SimHost } from '../../world/host.ts';
 import type { World } from '../../world/world.ts';
+import { SimRecordFiles } from '../record-files.ts';
 import { type ImageFormat, type ImageSpec, SimImage } from './image.ts';
 import { LastWrites } from './last-writes.ts';
 
@@ -33,19 +35,15 @@ export function storageOf(host: SimHost): HostStorage {
 }
 
 export class HostStorage {
-  /**
-   * The agent's image records as JSON, keyed by their path in its data directory. Writes are
-   * durable at once.
-   */
-  readonly records: Map<string, string> = new Map();
+  readonly records: SimRecordFiles = new SimRecordFiles();
   /** What this host alone sees under these paths, without the locks of other hosts. */
   readonly attached: Map<string, SimImage> = new Map();
-  readonly #host: string;
+  readonly #host: SimHost;
   readonly #world: WorldStorage;
   readonly #local = new Map<string, SimImage>();
 
   constructor(host: SimHost, world: WorldStorage) {
-    this.#host = host.name;
+    this.#host = host;
     this.#world = world;
     host.whenCrashed(() => {
       for (const image of this.images) if (image.writer === host.name) image.writer = null;
@@ -96,19 +94,13 @@ export class HostStorage {
     this.#volumeOf(path).delete(path);
   }
 
-  /** Removes the images and records below `directory`, as when an operator empties it. */
-  removeBelow(directory: string): void {
-    for (const files of [this.#local, this.records]) {
-      for (const path of files.keys()) if (path.startsWith(`${directory}/`)) files.delete(path);
-    }
-  }
-
   /**
    * Discards the blocks that the agent wrote but did not flush. Call it before crashing the host.
    */
   losePower(): void {
+    this.records.losePower(this.#host);
     for (const image of this.images) {
-      if (this.#local.has(image.path) || image.writer === this.#host) image.loseUnflushed();
+      if (this.#local.has(image.path) || image.writer === this.#host.name) image.loseUnflushed();
     }
   }
 

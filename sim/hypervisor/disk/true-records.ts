@@ -6,7 +6,7 @@
 
 import type { World } from '../../world/world.ts';
 import type { GuestInstance, GuestLog } from '../guest-log.ts';
-import { SimImageRecords } from './records.ts';
+import { imageRecordsOf } from './records.ts';
 
 export class TrueImageRecords {
   readonly #world: World;
@@ -54,6 +54,6 @@ export class TrueImageRecords {
   }
 
   #stateOf({ host }: GuestInstance, file: string): string | undefined {
-    return new SimImageRecords(this.#world.hostNamed(host)).about([file])[0]?.state;
+    return imageRecordsOf(this.#world.hostNamed(host)).about([file])[0]?.state;
   }
 }

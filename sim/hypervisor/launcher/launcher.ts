@@ -1,7 +1,9 @@
 /**
  * Runs the production QEMU hypervisor on a simulated host, over a simulated `QemuLauncher` port.
  */
+
 import { QemuHypervisor } from '../../../src/hypervisors/qemu/incoming/hypervisor.ts';
+import { ifPresent } from '../../../src/hypervisors/record-file.ts';
 import type {
   Guest,
   GuestReference,
@@ -13,10 +15,13 @@ import type {
   QemuLauncher,
   RunDirectory,
 } from '../../../src/ports/qemu/launch.ts';
-import { type Completion, failed, succeeded } from '../../../src/util/errors.ts';
+import { type Completion, succeeded } from '../../../src/util/errors.ts';
+import { attempt } from '../../../src/util/steps.ts';
 import { simDiskHost } from '../disk/host.ts';
-import { gone, type HostGuests } from '../host-guests.ts';
-import { SimQemu } from '../qemu/qemu.ts';
+import { storageOf } from '../disk/storage.ts';
+import type { HostGuests } from '../host-guests.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
+import { qemuRecordsOf, runRecordsOf } from '../qemu/run-directory.ts';
 import { simQemuGuest } from '../source/guest.ts';
 import { SimSlot } from './slot.ts';
 import { checkResumes } from './true-resumes.ts';
@@ -40,28 +45,36 @@ class SimLauncher implements QemuLauncher {
   }
 
   attach(reference: GuestReference, done: Completion<Guest | null>): void {
-    this.#guests.adopt(reference, done, (qemu) =>
-      qemu instanceof SimQemu
-        ? succeeded(simQemuGuest(this.#guests, qemu))
-        : failed(gone(reference.name)),
-    );
+    const guests = this.#guests;
+    const isAlive = guests.living.some(({ pid }) => pid === reference.pid);
+    const found = attempt(() => qemuRecordsOf(guests.host).recover(reference, isAlive));
+    if (!found.ok) return guests.answer(done, () => found);
+    if (found.value === null) return guests.answer(done, () => succeeded(null));
+    guests.adopt(reference, done, (qemu) => succeeded(simQemuGuest(guests, qemu as SimQemu)));
   }
 
   reserve(options: IncomingOptions): DestinationSlot {
     return new SimSlot(this.#guests, options);
   }
 
-  protect(reference: GuestReference): void {
-    this.#guests.protect(reference);
+  protect({ socketPath }: GuestReference): void {
+    qemuRecordsOf(this.#guests.host).find(socketPath)?.run.protect();
   }
 
   runDirectories(): readonly RunDirectory[] {
-    const qemus = this.#guests.living.filter(({ kind }) => kind === 'qemu');
-    return qemus.map((qemu) => {
-      const { socketPath } = qemu.reference;
-      const destroy: RunDirectory['destroy'] = (done) =>
-        this.#guests.kill(qemu, () => done(succeeded(socketPath)));
-      return { socketPath, isProtected: qemu.isProtected, destroy };
+    const guests = this.#guests;
+    const runs = qemuRecordsOf(guests.host).runs();
+    return runs.map((run) => {
+      const qemu = guests.living.find((each) => runRecordsOf(each).directory === run.directory);
+      return {
+        socketPath: ifPresent(run.guest())?.qmpPath ?? null,
+        isProtected: run.mayBelongToVm(() => qemu !== undefined),
+        destroy: (done) => {
+          qemu?.kill();
+          storageOf(guests.host).records.removeBelow(run.directory);
+          guests.answer(done, () => succeeded(qemu?.reference.socketPath ?? null));
+        },
+      };
     });
   }
 

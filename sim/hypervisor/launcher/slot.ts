@@ -20,6 +20,7 @@ import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES, SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
+import { recordQemu } from '../qemu/run-directory.ts';
 import { simQemuGuest } from '../source/guest.ts';
 import { troubleDestination } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
@@ -89,6 +90,7 @@ export class SimSlot implements DestinationSlot {
       epoch,
       isIncoming: true,
     });
+    recordQemu(qemu, 'stopped');
     const isAgain = this.#started.length > 0;
     world.sometimes('a destination QEMU was started again on its RAM', isAgain && this.keepsRam);
     this.#started.push(qemu);

@@ -1,12 +1,10 @@
 /** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
 
+import { notesIn } from '../../../src/hypervisors/libvirt/notes.ts';
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
-
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
 import type {
   DomainHost,
-  DomainNote,
-  DomainNotes,
   DomainStreams,
   HostProcess,
   SnapshotStore,
@@ -14,12 +12,14 @@ import type {
 import { assert } from '../../../src/util/assert.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
+import { storageOf } from '../disk/storage.ts';
 import { simProcessStorage } from '../disk/volume-access.ts';
 import { type HostGuests, living } from '../host-guests.ts';
 import { SimFeeder } from '../launcher/feeder.ts';
 import { unmetOn } from '../needs.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import { SimQemu } from '../qemu/qemu.ts';
+import { dataDirOf } from '../record-files.ts';
 import { pageCarrier, simSourceMemory } from '../source/memory.ts';
 import { ended, SimConnection } from './connection.ts';
 import { Keepers } from './keepers.ts';
@@ -32,8 +32,6 @@ export class LibvirtMachine {
   readonly guests: HostGuests;
   readonly daemon: SimLibvirtd;
   readonly keepers: Keepers;
-  /** By domain, as JSON. */
-  readonly notes: Map<string, string> = new Map();
   /** Every QEMU that libvirt has started here, by pid. */
   readonly #qemus = new Map<number, SimQemu>();
   readonly #storedSnapshots = new Map<string, readonly Snapshot[]>();
@@ -49,8 +47,6 @@ export class LibvirtMachine {
   losePower(): void {
     this.daemon.powerOff();
     this.keepers.killAll();
-    if (this.guests.host.world.buggify('a power loss takes the notes on domains'))
-      this.notes.clear();
   }
 
   /** The QEMU with this pid, alive or not. */
@@ -73,7 +69,7 @@ export class LibvirtMachine {
           ),
       },
       hook: { keepOwners: () => {} },
-      notes: this.#notes(),
+      notes: notesIn(storageOf(guests.host).records, `${dataDirOf(guests.host)}/domains`),
       snapshots: this.#snapshots(),
       streams: this.#streams(),
       ram: simDomainRam(this),
@@ -129,19 +125,6 @@ export class LibvirtMachine {
       },
       throttle: (throttle, done) => port().throttle(throttle, done),
       liftThrottle: () => qemu?.threadThrottle.lift(),
-    };
-  }
-
-  #notes(): DomainNotes {
-    const { notes, guests } = this;
-    return {
-      all: () => [...notes.values()].map((text) => JSON.parse(text) as DomainNote),
-      read: (name) => JSON.parse(notes.get(name) ?? 'null') as DomainNote | null,
-      write: (note) => {
-        guests.faults?.beforeNote();
-        notes.set(note.name, JSON.stringify(note));
-      },
-      remove: (name) => void notes.delete(name),
     };
   }
 

@@ -1,6 +1,7 @@
 /**
  * The `QemuProcess` port for the QEMU model. An instance does not survive a restart of its agent.
  */
+
 import type { ProcessStorage } from '../../../src/ports/handover.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../../src/ports/transport.ts';
@@ -12,14 +13,15 @@ import type {
   Throttle,
 } from '../../../src/ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { storageOf } from '../disk/storage.ts';
 import { simProcessStorage } from '../disk/volume-access.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from './qemu.ts';
 import { QmpConnection } from './qmp-connection.ts';
+import { runRecordsOf } from './run-directory.ts';
 
 /** The delay between the QMP socket closing and the process's exit becoming visible. */
 const EXIT_SEEN_US = [50, 30_000] as const;
-export const PAUSE_CAUSE_NOTE = 'standing';
 
 export class SimQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
@@ -101,7 +103,7 @@ export class SimQemuProcess implements QemuProcess {
   }
 
   kill(done: Completion<void>): void {
-    this.qemu.notes.clear();
+    storageOf(this.qemu.simHost).records.removeBelow(runRecordsOf(this.qemu).directory);
     this.#guests.kill(this.qemu, done);
   }
 
@@ -116,13 +118,11 @@ export class SimQemuProcess implements QemuProcess {
   }
 
   pauseCause(): PauseCause {
-    const text = this.qemu.notes.get(PAUSE_CAUSE_NOTE);
-    return text === 'own' || text === 'moving' ? text : 'stopped';
+    return runRecordsOf(this.qemu).pauseCause();
   }
 
   notePauseCause(cause: PauseCause): void {
-    this.#guests.faults?.beforeNote();
-    this.qemu.notes.set(PAUSE_CAUSE_NOTE, cause);
+    runRecordsOf(this.qemu).notePauseCause(cause);
   }
 
   #connect(): QmpConnection {

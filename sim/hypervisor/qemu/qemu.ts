@@ -28,8 +28,6 @@ export class SimQemu extends GuestProcess {
   readonly monitor: Monitor = new Monitor(this);
   readonly settings: MigrationSettings = new MigrationSettings();
   readonly threadThrottle: SimThreadThrottle = new SimThreadThrottle(this);
-  /** The files of the run directory, which outlive the agent. */
-  readonly notes: Map<string, string> = new Map();
   /** The descriptor that came last over the monitor's socket, and those that `getfd` has named. */
   receivedFd = -1;
   readonly descriptors: Map<string, number> = new Map();

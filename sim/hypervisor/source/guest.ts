@@ -6,7 +6,7 @@
 import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { GuestDisks } from '../../../src/hypervisors/vmm/disks/guest-disks.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
-import type { GuestFiles, QemuInspector, SavedSettings } from '../../../src/ports/qemu/guest.ts';
+import type { GuestFiles, QemuInspector } from '../../../src/ports/qemu/guest.ts';
 import { refuseOtherMigration } from '../../../src/protocols/vmm/source/prepare.ts';
 import { migrationInfo } from '../../../src/protocols/vmm/status.ts';
 import type { Completion } from '../../../src/util/errors.ts';
@@ -17,10 +17,9 @@ import type { HostGuests } from '../host-guests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
+import { runRecordsOf } from '../qemu/run-directory.ts';
 import { simSourceMemory } from './memory.ts';
 import { checkReclaims } from './true-reclaims.ts';
-
-const SETTINGS_NOTE = 'settings.json';
 
 export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
   const { clock } = guests.host;
@@ -37,7 +36,7 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
     process,
     clock,
     description,
-    files: filesOf(guests, qemu),
+    files: filesOf(qemu),
     inspector: inspectorOf(guests, process, description),
     memory: simSourceMemory(guests, process),
     disks: new GuestDisks({
@@ -52,17 +51,15 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
   return checkReclaims(guest, qemu);
 }
 
-function filesOf(guests: HostGuests, { notes, reference }: SimQemu): GuestFiles {
+function filesOf(qemu: SimQemu): GuestFiles {
+  const run = runRecordsOf(qemu);
   return {
-    streamSocket: (transferId) => `${reference.socketPath}-out-${transferId}`,
-    savedSettings: () => JSON.parse(notes.get(SETTINGS_NOTE) ?? 'null') as SavedSettings | null,
-    saveSettings: (settings) => {
-      guests.faults?.beforeNote();
-      notes.set(SETTINGS_NOTE, JSON.stringify(settings));
-    },
-    forgetSettings: () => void notes.delete(SETTINGS_NOTE),
+    streamSocket: (transferId) => `${qemu.reference.socketPath}-out-${transferId}`,
+    savedSettings: () => run.savedSettings(),
+    saveSettings: (settings) => run.saveSettings(settings),
+    forgetSettings: () => run.forgetSettings(),
     place: () => {},
-    release: () => {},
+    release: () => run.release(),
   };
 }
 

@@ -1,5 +1,7 @@
 /** Backs up a host's data directory, and restores or empties it. VM images are not affected. */
+
 import { storageOf } from '../../hypervisor/disk/storage.ts';
+import { dataDirOf } from '../../hypervisor/record-files.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Site } from './site.ts';
 
@@ -17,7 +19,9 @@ export function backUp(host: SimHost): Backup {
   return {
     incarnation: host.incarnation,
     files: Object.fromEntries(files.map(([name, bytes]) => [name, bytes.slice()])),
-    imageRecords: new Map(storageOf(host).records),
+    imageRecords: new Map(
+      [...storageOf(host).records.texts].filter(([path]) => path.includes('/disks/')),
+    ),
   };
 }
 
@@ -29,11 +33,13 @@ export function replaceDirectory(site: Site, host: SimHost, backup: Backup | nul
   machine.exit = null;
   host.disk.replace(backup?.files ?? {});
   const { records } = storageOf(host);
-  records.clear();
-  for (const [path, record] of backup?.imageRecords ?? []) records.set(path, record);
-  site.libvirt?.on(host).notes.clear();
+  for (const name of ['disks', 'domains']) records.removeBelow(`${dataDirOf(host)}/${name}`);
+  for (const [path, record] of backup?.imageRecords ?? []) records.texts.set(path, record);
   for (const copy of site.copies.on(host)) copy.isForgotten = true;
   // An agent finds guests by their sockets, which a restore leaves in place and an emptied directory lacks.
-  if (backup === null) site.agents.guests(host).processes.clear();
+  if (backup === null) {
+    site.agents.guests(host).processes.clear();
+    records.removeBelow(dataDirOf(host));
+  }
   site.journal.note('directoryReplaced', host, { by: backup === null ? 'nothing' : 'backup' });
 }

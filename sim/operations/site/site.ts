@@ -17,7 +17,7 @@ import {
 } from '../../../src/util/errors.ts';
 import { SimAgents } from '../../agents/agents.ts';
 import { bootGuest } from '../../agents/boot-guest.ts';
-import { SimImageRecords } from '../../hypervisor/disk/records.ts';
+import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
 import { simVolumeHost } from '../../hypervisor/disk/volumes.ts';
 import { BRIDGE, unmetOn } from '../../hypervisor/needs.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -160,7 +160,7 @@ export class Site {
       },
       open: (vm, spec, done) => this.#boot(host, vm, spec, done),
       volumes: simVolumeHost(host),
-      lastImageEpoch: (vm) => new SimImageRecords(host).of(vm)[0]?.epoch ?? 0,
+      lastImageEpoch: (vm) => imageRecordsOf(host).of(vm)[0]?.epoch ?? 0,
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
     };
   }

@@ -36,12 +36,12 @@ export function clearStaleMark(
     /^(\S+) is out of date.* remove (\S+) to use/.exec(printed(refusal)) ?? [];
   if (file === undefined || record === undefined || op.site.copies.of(vm).length > 0)
     return undefined;
-  const host = op.agents.find((each) => storageOf(each).records.has(record));
+  const host = op.agents.find((each) => storageOf(each).records.texts.has(record));
   const storage = host && storageOf(host);
   const image = storage?.find(file);
   if (!storage || !image || !op.site.isCalm) return undefined;
   if (storage.lastWrites.firstStaleBlock(vm, 'vda', image) !== null) return undefined;
-  storage.records.delete(record);
+  storage.records.remove(record);
   return host;
 }
 

@@ -3,9 +3,11 @@
  * empty. Once it has had peers, that would be a second cluster. So it keeps them in a file beside
  * its certificate, and from then on only joins.
  */
+
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import type { PeerAddress, StartNodeOptions } from '../../api.ts';
+import { HOST_RECORDS } from '../../hypervisors/host-records.ts';
 import { readRecordFile } from '../../hypervisors/record-file.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
@@ -65,7 +67,7 @@ export function allowNewCluster(host: Host): void {
 export async function formerPeersOf(
   host: Host & Pick<StartNodeOptions, 'id'>,
 ): Promise<readonly PeerAddress[] | null> {
-  const read = readRecordFile(fileOf(host), (text) => schema.parse(JSON.parse(text)));
+  const read = readRecordFile(HOST_RECORDS, fileOf(host), (text) => schema.parse(JSON.parse(text)));
   if (read.type === 'unreadable') return [];
   if (read.type === 'present' && read.value.dataDir === resolve(host.dataDir))
     return read.value.hasPeers ? read.value.peers : null;

@@ -59,7 +59,7 @@ export class LibvirtHypervisor implements Hypervisor {
     const domain = new Domain(this.#host, reference as DomainReference);
     if (domain.exitError() !== null) return this.#host.later(() => done(succeeded(null)));
     // The note may tell of a migration that has to be completed or undone.
-    const problem = this.#host.notes.problemWith?.(reference.name);
+    const problem = this.#host.notes.problemWith(reference.name);
     if (problem) return this.#host.later(() => done(failed(problem)));
     // Writing the note tells the hook of the shared disks, which an older agent has not done.
     if (domain.note.sharedDisks?.length) attempt(() => domain.changeNote({}));

@@ -6,8 +6,9 @@
 import { existsSync, readdirSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
+import { HOST_RECORDS } from '../host-records.ts';
 import { readStartTicks } from '../process-fence.ts';
-import { ifPresent, readRecordFile, writeRecordFile } from '../record-file.ts';
+import { ifPresent, readRecordFile } from '../record-file.ts';
 import { shortPath } from '../short-path.ts';
 import { allPids, commandLine } from '../vmm/find-process.ts';
 import { descriptionSchema, type GuestProcess } from './control.ts';
@@ -42,12 +43,14 @@ export function guestDirectory(dataDir: string): string {
 }
 
 export function writeGuestFile(socketPath: string, file: GuestFile): void {
-  writeRecordFile(pathOf(socketPath), `${JSON.stringify(file)}\n`);
+  HOST_RECORDS.write(pathOf(socketPath), `${JSON.stringify(file)}\n`);
 }
 
 /** Returns null for a missing or malformed file. */
 export function readGuestFile(socketPath: string): GuestFile | null {
-  return ifPresent(readRecordFile(pathOf(socketPath), (text) => schema.parse(JSON.parse(text))));
+  return ifPresent(
+    readRecordFile(HOST_RECORDS, pathOf(socketPath), (text) => schema.parse(JSON.parse(text))),
+  );
 }
 
 export function removeGuestFiles(socketPath: string): void {

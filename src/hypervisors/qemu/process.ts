@@ -2,7 +2,6 @@
  * The real implementation of `QemuProcess`, using a QMP socket, signals and the VM's run directory.
  */
 
-import { join } from 'node:path';
 import type { ProcessStorage } from '../../ports/handover.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../ports/transport.ts';
@@ -16,24 +15,19 @@ import type {
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { complete, guestError, promised } from '../../util/promised.ts';
 import * as fence from '../process-fence.ts';
-import { ifPresent, readRecordFile, writeRecordFile } from '../record-file.ts';
 import { ThreadThrottle } from '../thread-throttle.ts';
 import { processStorage } from '../vmm/handover/process-storage.ts';
 import { asSaid, openQmp, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';
 import { removeRunDirectory } from '../vmm/run-directory.ts';
 import { PassedSockets } from './passed-sockets.ts';
+import { RunRecords } from './run-directory.ts';
 
 /**
  * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,
  * we assume that only the connection was lost.
  */
 const EXIT_WITHIN_MS = 30_000;
-const PAUSE_CAUSE_FILE = 'standing';
-
-export function notePauseCause(runDirectory: string, cause: PauseCause): void {
-  writeRecordFile(join(runDirectory, PAUSE_CAUSE_FILE), cause);
-}
 
 export class RealQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
@@ -167,21 +161,12 @@ export class RealQemuProcess implements QemuProcess {
     return stderrTail(this.runDirectory);
   }
 
-  /**
-   * Reads, from a file in the VM's run directory, whether a migration or the operator is
-   * responsible if the VM is paused. If the file is missing, the answer is `stopped` (paused by
-   * dwcp), because older releases wrote no such file and resumed every VM.
-   */
   pauseCause(): PauseCause {
-    const read = readRecordFile(join(this.runDirectory, PAUSE_CAUSE_FILE), String);
-    if (read.type === 'absent') return 'stopped';
-    const cause = ifPresent(read);
-    // `moving` undoes only a pause that QEMU itself attributes to a migration.
-    return cause === 'own' || cause === 'stopped' ? cause : 'moving';
+    return new RunRecords(this.runDirectory).pauseCause();
   }
 
   notePauseCause(cause: PauseCause): void {
-    notePauseCause(this.runDirectory, cause);
+    new RunRecords(this.runDirectory).notePauseCause(cause);
   }
 
   #disconnect(): void {

@@ -1,11 +1,17 @@
-/** The record in a VM's run directory, which a restarted agent needs. */
+/** The records in a VM's run directory, which a restarted agent needs. */
 
-import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { ifPresent, type RecordRead, readRecordFile, writeRecordFile } from '../record-file.ts';
-import { removeRunDirectory, runDirectories } from '../vmm/run-directory.ts';
+import type { GuestReference } from '../../ports/hypervisor.ts';
+import type { SavedSettings } from '../../ports/qemu/guest.ts';
+import type { RecordFiles } from '../../ports/storage.ts';
+import type { PauseCause } from '../../ports/vmm/process.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { HOST_RECORDS } from '../host-records.ts';
+import { ifPresent, listRecordFiles, type RecordRead, readRecordFile } from '../record-file.ts';
+import { guestsDirectory } from '../vmm/run-directory.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
+import { settingsSchema } from './settings-schema.ts';
 
 /** What a restarted agent must know about a VM, and could not ask a frozen QEMU. */
 export interface QemuRecord {
@@ -41,74 +47,151 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
 const RECORD = 'guest.json';
 const RELEASED = 'released.json';
 const PROTECTED = 'protected';
+const PAUSE_CAUSE = 'standing';
+const SETTINGS = 'settings.json';
 
-export function writeRecord(runDirectory: string, record: QemuRecord): void {
-  writeRecordFile(join(runDirectory, RECORD), JSON.stringify(record));
-}
+/** The records in one run directory. */
+export class RunRecords {
+  readonly directory: string;
+  readonly #files: RecordFiles;
 
-export function records(dataDir: string): readonly QemuRecord[] {
-  return runDirectories(dataDir).flatMap((path) => readRecord(path) ?? []);
-}
-
-/** The run directory and record of the VM with this QMP socket; null if there is none. */
-export function findRecord(
-  dataDir: string,
-  qmpPath: string,
-): { readonly runDirectory: string; readonly record: QemuRecord } | null {
-  for (const runDirectory of runDirectories(dataDir)) {
-    const record = readRecord(runDirectory);
-    if (record?.qmpPath === qmpPath) return { runDirectory, record };
+  constructor(directory: string, files: RecordFiles = HOST_RECORDS) {
+    this.directory = directory;
+    this.#files = files;
   }
-  return null;
-}
 
-export function readRecord(runDirectory: string, name: string = RECORD): QemuRecord | null {
-  return ifPresent(examineRecord(runDirectory, name));
-}
+  /** Absent for a QEMU that was started, but never became a guest. */
+  guest(): RecordRead<QemuRecord> {
+    return this.#read(RECORD, parseRecord);
+  }
 
-/** A QEMU that was started, but never became a guest, has no record. */
-export function examineRecord(runDirectory: string, name: string = RECORD): RecordRead<QemuRecord> {
-  return readRecordFile(join(runDirectory, name), (text) => recordSchema.parse(JSON.parse(text)));
-}
+  /**
+   * The record of a VM that is no longer managed. Adopting it again needs the original arguments,
+   * which the process no longer shows.
+   */
+  released(): RecordRead<QemuRecord> {
+    return this.#read(RELEASED, parseRecord);
+  }
 
-/** Removes the run directories of dead VMs that used the same QMP socket. */
-export function forgetRecords(dataDir: string, qmpPath: string, except: string): void {
-  for (const path of runDirectories(dataDir)) {
-    if (path !== except && readRecord(path)?.qmpPath === qmpPath) removeRunDirectory(path);
+  writeGuest(record: QemuRecord): void {
+    this.#files.write(this.#path(RECORD), JSON.stringify(record));
+  }
+
+  /** The directory holds QEMU's socket, so it stays while QEMU is alive. */
+  release(): void {
+    this.#files.rename(this.#path(RECORD), this.#path(RELEASED));
+  }
+
+  undoRelease(): void {
+    this.#files.rename(this.#path(RELEASED), this.#path(RECORD));
+  }
+
+  protect(): void {
+    this.#files.write(this.#path(PROTECTED), '');
+  }
+
+  /** `isInUse` tells whether a QEMU that was started from this directory is alive. */
+  mayBelongToVm(isInUse: () => boolean): boolean {
+    const read = this.guest();
+    // A failed read may succeed next time. Damaged content is usual after a power loss.
+    if (read.type === 'unreadable') return read.error.errno !== null || isInUse();
+    const isMarked = [PROTECTED, RELEASED].some(
+      (name) => this.#read(name, String).type !== 'absent',
+    );
+    return isMarked && isInUse();
+  }
+
+  /** Older releases wrote no such record, and resumed every VM. */
+  pauseCause(): PauseCause {
+    const read = this.#read(PAUSE_CAUSE, String);
+    if (read.type === 'absent') return 'stopped';
+    const cause = ifPresent(read);
+    // `moving` undoes only a pause that QEMU itself attributes to a migration.
+    return cause === 'own' || cause === 'stopped' ? cause : 'moving';
+  }
+
+  notePauseCause(cause: PauseCause): void {
+    this.#files.write(this.#path(PAUSE_CAUSE), cause);
+  }
+
+  savedSettings(): SavedSettings | null {
+    const read = this.#read(SETTINGS, (text) => settingsSchema.parse(JSON.parse(text)));
+    return read.type === 'unreadable' ? 'unknown' : ifPresent(read);
+  }
+
+  saveSettings(settings: SavedSettings): void {
+    this.#files.write(this.#path(SETTINGS), JSON.stringify(settings));
+  }
+
+  forgetSettings(): void {
+    this.#files.remove(this.#path(SETTINGS));
+  }
+
+  #read<T>(name: string, parse: (text: string) => T): RecordRead<T> {
+    return readRecordFile(this.#files, this.#path(name), parse);
+  }
+
+  #path(name: string): string {
+    return join(this.directory, name);
   }
 }
 
-/**
- * Marks the QEMU as no longer managed. The directory holds QEMU's socket, so it stays while QEMU is
- * alive.
- */
-export function releaseRunDirectory(runDirectory: string): void {
-  renameSync(join(runDirectory, RECORD), join(runDirectory, RELEASED));
+export interface RecordedQemu {
+  readonly run: RunRecords;
+  readonly record: QemuRecord;
 }
 
-/** Undoes a release that the agent did not live to finish. */
-export function undoRelease(dataDir: string, qmpPath: string): ReturnType<typeof findRecord> {
-  const path = runDirectories(dataDir).find(
-    (each) => readRecord(each, RELEASED)?.qmpPath === qmpPath,
-  );
-  if (path === undefined) return null;
-  renameSync(join(path, RELEASED), join(path, RECORD));
-  return findRecord(dataDir, qmpPath);
+/** The run directories of one data directory. Each method throws if they cannot be listed. */
+export class QemuRecords {
+  readonly #directory: string;
+  readonly #files: RecordFiles;
+
+  static in(dataDir: string): QemuRecords {
+    return new QemuRecords(guestsDirectory(dataDir), HOST_RECORDS);
+  }
+
+  constructor(directory: string, files: RecordFiles) {
+    this.#directory = directory;
+    this.#files = files;
+  }
+
+  runs(): readonly RunRecords[] {
+    return listRecordFiles(this.#files, this.#directory).map(
+      (name) => new RunRecords(join(this.#directory, name), this.#files),
+    );
+  }
+
+  readable(kind: 'guest' | 'released' = 'guest'): readonly RecordedQemu[] {
+    return this.runs().flatMap((run) => {
+      const record = ifPresent(run[kind]());
+      return record === null ? [] : { run, record };
+    });
+  }
+
+  find(qmpPath: string, kind: 'guest' | 'released' = 'guest'): RecordedQemu | null {
+    return this.readable(kind).find(({ record }) => record.qmpPath === qmpPath) ?? null;
+  }
+
+  /** Finds a QEMU of an earlier agent. Only a process that is gone gives null. */
+  recover(reference: GuestReference, isAlive: boolean): RecordedQemu | null {
+    if (!isAlive) return null;
+    const found = this.find(reference.socketPath);
+    if (found !== null) return found;
+    const released = this.find(reference.socketPath, 'released');
+    if (released === null) throw unrecorded(reference, this.#directory);
+    // That agent did not live to finish the release.
+    released.run.undoRelease();
+    return released;
+  }
 }
 
-export function protectRunDirectory(runDirectory: string): void {
-  writeFileSync(join(runDirectory, PROTECTED), '', { mode: 0o600 });
+function parseRecord(text: string): QemuRecord {
+  return recordSchema.parse(JSON.parse(text));
 }
 
-export function isProtected(runDirectory: string): boolean {
-  return [PROTECTED, RELEASED].some((name) => existsSync(join(runDirectory, name)));
-}
-
-/**
- * The record of a VM that is no longer managed. Adopting it again needs the original arguments,
- * which the process no longer shows.
- */
-export function findReleased(dataDir: string, qmpPath: string): QemuRecord | null {
-  const all = runDirectories(dataDir).map((path) => readRecord(path, RELEASED));
-  return all.find((record) => record?.qmpPath === qmpPath) ?? null;
+function unrecorded({ name, pid }: GuestReference, directory: string): DwcpError {
+  const what = `QEMU of "${name}" (pid ${pid}) is alive, but its guest.json below ${directory} is missing or unreadable`;
+  return new DwcpError('ERR_DWCP_STORAGE', what, {
+    hint: 'The VM keeps running, but dwcp cannot control it. Shut it down from inside, and then start it again.',
+  });
 }

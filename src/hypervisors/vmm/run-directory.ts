@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
+import { HOST_RECORDS } from '../host-records.ts';
 import { listRecordFiles } from '../record-file.ts';
 import { longPath, shortPath } from '../short-path.ts';
 
@@ -27,7 +28,7 @@ export function makeRunDirectory(dataDir: string): string {
 
 export function runDirectories(dataDir: string): readonly string[] {
   const folder = guestsDirectory(dataDir);
-  return listRecordFiles(folder).map((name) => join(folder, name));
+  return listRecordFiles(HOST_RECORDS, folder).map((name) => join(folder, name));
 }
 
 export function removeRunDirectory(path: string): void {
@@ -39,6 +40,6 @@ export function dataDirectoryOf(runDirectory: string): string {
   return longPath(dirname(dirname(runDirectory)));
 }
 
-function guestsDirectory(dataDir: string): string {
+export function guestsDirectory(dataDir: string): string {
   return join(shortPath(dataDir, 'qemu-guests/01234567/out-0123456789.c'), 'qemu-guests');
 }

@@ -112,7 +112,7 @@ export interface DomainNotes {
   all(): readonly DomainNote[];
   read(name: string): DomainNote | null;
   /** Why a note that exists cannot be read, or null. */
-  problemWith?(name: string): DwcpError | null;
+  problemWith(name: string): DwcpError | null;
   /** Throws when the disk is full. */
   write(note: DomainNote): void;
   remove(name: string): void;

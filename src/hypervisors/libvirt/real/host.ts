@@ -1,33 +1,22 @@
 /** The real implementation of `DomainHost`. */
 
-import { mkdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import {
   DEFAULT_LIBVIRT_SOCKET,
   type LibvirtSettings,
   type ProcessId,
 } from '../../../ports/libvirt/daemon.ts';
-import type {
-  DomainHost,
-  DomainNote,
-  DomainNotes,
-  HostProcess,
-} from '../../../ports/libvirt/host.ts';
+import type { DomainHost, HostProcess } from '../../../ports/libvirt/host.ts';
 import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
+import { HOST_RECORDS } from '../../host-records.ts';
 import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-fence.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
-import {
-  ifPresent,
-  listRecordFiles,
-  type RecordRead,
-  readRecordFile,
-  writeRecordFile,
-} from '../../record-file.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { textOf } from '../../vmm/find-process.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
+import { notesIn } from '../notes.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
 import { rootOf } from './installation.ts';
@@ -39,8 +28,6 @@ import { snapshotsIn } from './snapshots.ts';
 import { realStreams } from './streams.ts';
 import { realSwitchPorts } from './switch-ports.ts';
 
-/** Leaves room for the endings of a note's file. */
-const FILE_NAME_MAX = 246;
 const SIGTERM_BIT = 1n << 14n;
 
 export interface RealHostOptions extends QemuSettings {
@@ -57,7 +44,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     clock: systemClock(),
     daemon,
     hook: new RealHook(socket, dataDir, daemon),
-    notes: notesIn(join(dataDir, 'domains')),
+    notes: notesIn(HOST_RECORDS, join(dataDir, 'domains')),
     snapshots: snapshotsIn(join(dataDir, 'domains')),
     switchPorts: realSwitchPorts(rootOf(socket)),
     streams: realStreams(runDirectory),
@@ -88,33 +75,4 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
     throttle: (wanted, done) => throttle.set(wanted, done),
     liftThrottle: () => throttle.lift(),
   };
-}
-
-function notesIn(directory: string): DomainNotes {
-  const pathOf = (name: string): string => join(directory, `${fileNameOf(name)}.json`);
-  const examine = (path: string): RecordRead<DomainNote> => readRecordFile(path, JSON.parse);
-  return {
-    all: () =>
-      listRecordFiles(directory)
-        .filter((file) => file.endsWith('.json'))
-        .flatMap((file) => ifPresent(examine(join(directory, file))) ?? []),
-    read: (name) => ifPresent(examine(pathOf(name))),
-    problemWith: (name) => {
-      const read = examine(pathOf(name));
-      return read.type === 'unreadable' ? read.error : null;
-    },
-    write: (note) => {
-      const path = pathOf(note.name);
-      // A definition holds the passwords of the domain's consoles.
-      mkdirSync(directory, { recursive: true, mode: 0o700 });
-      writeRecordFile(path, JSON.stringify(note));
-    },
-    remove: (name) => rmSync(pathOf(name), { force: true }),
-  };
-}
-
-/** Encoding makes a name in another script up to three times as long. */
-function fileNameOf(name: string): string {
-  const encoded = encodeURIComponent(name);
-  return encoded.length <= FILE_NAME_MAX ? encoded : `=${name}`;
 }

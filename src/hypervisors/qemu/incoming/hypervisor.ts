@@ -1,4 +1,5 @@
 /** Implements the `Hypervisor` interface for QEMU, on a real or a simulated host. */
+
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   Guest,
@@ -13,8 +14,8 @@ import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type { PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
 import { receivesEarly } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
-import { type Completion, succeeded } from '../../../util/errors.ts';
-import { attempt } from '../../../util/steps.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { attempt, call, runSteps, type Steps } from '../../../util/steps.ts';
 import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
 import { prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 import { withImages } from '../disks/placed-images.ts';
@@ -116,19 +117,17 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
-    const { launcher } = this.#parts;
-    const orphans = launcher.runDirectories().filter((each) => isOrphan(each, keep));
+    runSteps(this.#parts.clock, this.#removeOrphans(keep), done);
+  }
+
+  *#removeOrphans(keep: ReadonlySet<string>): Steps<readonly string[]> {
     const removed: string[] = [];
-    const removeNext = (): void => {
-      const orphan = orphans.shift();
-      if (orphan === undefined) return done(succeeded(removed));
-      orphan.destroy((killed) => {
-        if (!killed.ok) return done(killed);
-        if (killed.value !== null) removed.push(killed.value);
-        removeNext();
-      });
-    };
-    launcher.defer(removeNext);
+    for (const directory of this.#parts.launcher.runDirectories()) {
+      if (!isOrphan(directory, keep)) continue;
+      const killed = yield* call<string | null>((done) => directory.destroy(done));
+      if (killed !== null) removed.push(killed);
+    }
+    return removed;
   }
 }
 

@@ -14,8 +14,8 @@ import { asMonitors, type Monitor } from '../monitors.ts';
 import { type Attachment, attachmentsIn } from '../network/attachment.ts';
 import { ATTACHMENTS_TERM } from '../network/source-remarks.ts';
 import { plainTaps } from '../network/tap-options.ts';
+import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
 import { asTpmTerms, type TpmTerms } from '../tpm/terms.ts';
-import { type MigrationSettings, settingsSchema } from './settings-schema.ts';
 
 /** The terms that a source may expect (`RemarkList.expect`), and that this release acts on. */
 export const HONOURED_TERMS: readonly string[] = [

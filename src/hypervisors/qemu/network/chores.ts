@@ -4,12 +4,13 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
+import { HOST_RECORDS } from '../../host-records.ts';
 import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
-import { writeRecordFile } from '../../record-file.ts';
+import { listRecordFiles, readRecordFile } from '../../record-file.ts';
 import { type Command, run } from '../../vmm/host/iproute.ts';
 
 export interface ChoreList {
@@ -135,20 +136,18 @@ export class Chores {
   #store(key: string, list: ChoreList): void {
     this.#lists.set(key, list);
     const path = join(this.#directory, `${key}.json`);
-    mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
-    writeRecordFile(path, JSON.stringify(list));
+    HOST_RECORDS.makeDirectory(this.#directory);
+    HOST_RECORDS.write(path, JSON.stringify(list));
   }
 
   #stored(): ReadonlyMap<string, ChoreList> {
     const lists = new Map<string, ChoreList>();
-    attempt(() => {
-      for (const file of readdirSync(this.#directory).filter((name) => name.endsWith('.json'))) {
-        attempt(() => {
-          const text = readFileSync(join(this.#directory, file), 'utf8');
-          lists.set(file.slice(0, -'.json'.length), schema.parse(JSON.parse(text)));
-        });
-      }
-    });
+    const listed = attempt(() => listRecordFiles(HOST_RECORDS, this.#directory));
+    for (const file of listed.ok ? listed.value.filter((name) => name.endsWith('.json')) : []) {
+      const path = join(this.#directory, file);
+      const read = readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text)));
+      if (read.type === 'present') lists.set(file.slice(0, -'.json'.length), read.value);
+    }
     return lists;
   }
 }

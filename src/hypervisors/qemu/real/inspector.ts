@@ -18,6 +18,7 @@ import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
+import { ifPresent } from '../../record-file.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
 import { directObstacle } from '../../vmm/direct/obstacle.ts';
@@ -38,7 +39,8 @@ import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
 import { glanceAtTaps } from '../network/changes.ts';
 import type { RealQemuProcess } from '../process.ts';
-import { type QemuRecord, readRecord } from '../run-directory.ts';
+import type { QemuRecord } from '../run-directory.ts';
+import { RunRecords } from '../run-directory.ts';
 import { readBlocks } from '../runtime/blocks.ts';
 import { describeRunTime } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
@@ -204,6 +206,6 @@ export class RealInspector implements QemuInspector {
    * of shared disks since it was loaded.
    */
   #recordNow(): QemuRecord {
-    return readRecord(this.#process.runDirectory) ?? this.#record;
+    return ifPresent(new RunRecords(this.#process.runDirectory).guest()) ?? this.#record;
   }
 }

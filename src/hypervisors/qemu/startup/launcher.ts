@@ -6,25 +6,17 @@
 import { join } from 'node:path';
 import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
-import { type Completion, DwcpError } from '../../../util/errors.ts';
+import type { Completion } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { isAlive } from '../../process-fence.ts';
+import { ifPresent } from '../../record-file.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
-import { makeRunDirectory, removeRunDirectory, runDirectories } from '../../vmm/run-directory.ts';
+import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
-import { markUnrestored } from '../real/files.ts';
 import { RealQemuGuest } from '../real/guest.ts';
-import {
-  examineRecord,
-  findRecord,
-  isProtected,
-  protectRunDirectory,
-  readRecord,
-  undoRelease,
-  writeRecord,
-} from '../run-directory.ts';
+import { QemuRecords } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
 import { isInUse, killAll } from './managed.ts';
 import { RealSlot } from './slot.ts';
@@ -39,20 +31,27 @@ export class RealLauncher implements QemuLauncher {
   attach(reference: GuestReference, done: Completion<Guest | null>): void {
     const { dataDir, qemu, directUnderKvm } = this.#host;
     complete(async () => {
-      if (!isAlive(reference)) return null;
-      const { socketPath } = reference;
-      const found = findRecord(dataDir, socketPath) ?? undoRelease(dataDir, socketPath);
-      if (found === null) throw unrecorded(reference, dataDir);
-      if (found.record.restoresSettings !== true) {
+      const found = QemuRecords.in(dataDir).recover(reference, isAlive(reference));
+      if (found === null) return null;
+      const { run, record } = found;
+      if (record.restoresSettings !== true) {
         // An older release managed this QEMU, so mark its migration settings as needing a reset.
         // Errors are ignored, because a full disk must not keep a VM from being managed. The next
         // agent start tries again.
         attempt(() => {
-          markUnrestored(found.runDirectory);
-          writeRecord(found.runDirectory, { ...found.record, restoresSettings: true });
+          if (run.savedSettings() === null) run.saveSettings('unknown');
+          run.writeGuest({ ...record, restoresSettings: true });
         });
       }
-      return new RealQemuGuest({ reference, ...found, qmp: null, qemu, directUnderKvm });
+      const runDirectory = run.directory;
+      return new RealQemuGuest({
+        reference,
+        record,
+        runDirectory,
+        qmp: null,
+        qemu,
+        directUnderKvm,
+      });
     }, done);
   }
 
@@ -75,19 +74,19 @@ export class RealLauncher implements QemuLauncher {
   }
 
   protect({ socketPath }: GuestReference): void {
-    const found = findRecord(this.#host.dataDir, socketPath);
-    if (found !== null) attempt(() => protectRunDirectory(found.runDirectory));
+    attempt(() => QemuRecords.in(this.#host.dataDir).find(socketPath)?.run.protect());
   }
 
   runDirectories(): readonly RunDirectory[] {
-    return runDirectories(this.#host.dataDir).map((path) => ({
-      socketPath: readRecord(path)?.qmpPath ?? null,
-      isProtected: mayBelongToVm(path),
+    const runs = QemuRecords.in(this.#host.dataDir).runs();
+    return runs.map((run) => ({
+      socketPath: ifPresent(run.guest())?.qmpPath ?? null,
+      isProtected: run.mayBelongToVm(() => isInUse(run.directory)),
       destroy: (done) =>
         complete(async () => {
-          const killed = await killAll(path);
-          removeRunDirectory(path);
-          return killed > 0 ? join(path, 'qmp') : null;
+          const killed = await killAll(run.directory);
+          removeRunDirectory(run.directory);
+          return killed > 0 ? join(run.directory, 'qmp') : null;
         }, done),
     }));
   }
@@ -95,18 +94,4 @@ export class RealLauncher implements QemuLauncher {
   defer(work: () => void): void {
     queueMicrotask(work);
   }
-}
-
-function mayBelongToVm(runDirectory: string): boolean {
-  const read = examineRecord(runDirectory);
-  if (read.type !== 'unreadable') return isProtected(runDirectory) && isInUse(runDirectory);
-  // A failed read may succeed next time. Damaged content is usual after a power loss.
-  return read.error.errno !== null || isInUse(runDirectory);
-}
-
-function unrecorded({ name, pid }: GuestReference, dataDir: string): DwcpError {
-  const what = `QEMU of "${name}" (pid ${pid}) is alive, but its guest.json below ${dataDir} is missing or unreadable`;
-  return new DwcpError('ERR_DWCP_STORAGE', what, {
-    hint: 'The VM keeps running, but dwcp cannot control it. Shut it down from inside, and then start it again.',
-  });
 }

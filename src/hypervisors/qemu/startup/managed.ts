@@ -12,9 +12,8 @@ import { processesWith } from '../../vmm/find-process.ts';
 import { endedBy, openQmp, qmpArgument } from '../../vmm/launch.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
-import { notePauseCause } from '../process.ts';
 import { RealQemuGuest } from '../real/guest.ts';
-import { writeRecord } from '../run-directory.ts';
+import { RunRecords } from '../run-directory.ts';
 import { endOwnSwtpm, noteSwtpm } from '../tpm/record.ts';
 
 export interface Managed {
@@ -52,8 +51,9 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
     pidFile: managed.pidFile,
   };
   noteSwtpm(runDirectory, process.pid, args);
-  writeRecord(runDirectory, record);
-  notePauseCause(runDirectory, 'own');
+  const run = new RunRecords(runDirectory);
+  run.writeGuest(record);
+  run.notePauseCause('own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
   const { directUnderKvm, qemu } = managed;
   const guest = new RealQemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });

@@ -3,11 +3,11 @@
 import { existsSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { readJson } from '../../../util/input/json.ts';
 import { attempt } from '../../../util/steps.ts';
+import { HOST_RECORDS } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-fence.ts';
-import { writeRecordFile } from '../../record-file.ts';
-import { commandLine, folderOf, textOf } from '../../vmm/find-process.ts';
+import { ifPresent, readRecordFile } from '../../record-file.ts';
+import { commandLine, folderOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { KEY_OPTIONS, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
@@ -36,11 +36,12 @@ const schema: z.ZodType<TpmRecord> = z.object({
 const RECORD = 'tpm.json';
 
 export function readTpmRecord(runDirectory: string): TpmRecord | null {
-  return schema.safeParse(readJson(textOf(join(runDirectory, RECORD)))).data ?? null;
+  const path = join(runDirectory, RECORD);
+  return ifPresent(readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text))));
 }
 
 export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
-  writeRecordFile(join(runDirectory, RECORD), JSON.stringify(schema.parse(record)));
+  HOST_RECORDS.write(join(runDirectory, RECORD), JSON.stringify(schema.parse(record)));
 }
 
 /** Records the swtpm of a running QEMU. Null if it has none, or if that cannot be told for sure. */

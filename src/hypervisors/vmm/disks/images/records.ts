@@ -5,15 +5,17 @@
  */
 
 import { createHash } from 'node:crypto';
-import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { z } from 'zod';
+import type { RecordFiles } from '../../../../ports/storage.ts';
 import type {
+  ImageFacts,
   ImageRecord,
   ImageRecordStore,
   StoredRecord,
 } from '../../../../ports/vmm/disk-images.ts';
-import { identityOf, isDevice, syncPath } from '../../../image-files.ts';
+import { HOST_RECORDS } from '../../../host-records.ts';
+import { identityOf, isDevice } from '../../../image-files.ts';
 import {
   ifPresent,
   listRecordFiles,
@@ -41,11 +43,19 @@ const schema = z.object({
 
 const SUFFIX = '.json';
 
+export interface ImageRecordHost extends Pick<ImageFacts, 'identityOf' | 'isDevice'> {
+  readonly files: RecordFiles;
+}
+
+const THIS_HOST: ImageRecordHost = { files: HOST_RECORDS, identityOf, isDevice };
+
 export class ImageRecords implements ImageRecordStore {
   readonly #directory: string;
+  readonly #host: ImageRecordHost;
 
-  constructor(dataDir: string) {
+  constructor(dataDir: string, host: ImageRecordHost = THIS_HOST) {
     this.#directory = resolve(dataDir, 'disks');
+    this.#host = host;
   }
 
   /** The directory for a VM's image records. A VM's name is always a valid file name. */
@@ -54,13 +64,14 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   createDirectory(vm: string): void {
-    if (mkdirSync(this.directoryOf(vm), { recursive: true, mode: 0o700 }) === undefined) return;
-    for (const above of [this.#directory, dirname(this.#directory)]) syncPath(above);
+    this.#host.files.makeDirectory(this.directoryOf(vm), 'durable');
   }
 
   all(): readonly StoredRecord[] {
     // One VM's damaged record must not stop the others.
-    return listRecordFiles(this.#directory).flatMap((vm) => newestFirst(this.#examine(vm)));
+    return listRecordFiles(this.#host.files, this.#directory).flatMap((vm) =>
+      newestFirst(this.#examine(vm)),
+    );
   }
 
   /** Throws if a record is unreadable, because it may say that an image is out of date. */
@@ -78,50 +89,40 @@ export class ImageRecords implements ImageRecordStore {
 
   #examine(vm: string): readonly RecordRead<StoredRecord>[] {
     const directory = this.directoryOf(vm);
-    return listRecordFiles(directory)
+    return listRecordFiles(this.#host.files, directory)
       .filter((name) => name.endsWith(SUFFIX))
       .map((name) => join(directory, name))
-      .map((path) => readRecordFile(path, (text) => parse(path, text)));
+      .map((path) => readRecordFile(this.#host.files, path, (text) => this.#parse(path, text)));
+  }
+
+  #parse(path: string, text: string): StoredRecord {
+    const record = schema.parse(JSON.parse(text));
+    return { ...record, path, identity: record.identity ?? this.#host.identityOf(record.file) };
   }
 
   about(files: readonly string[], vm?: string): readonly StoredRecord[] {
-    return among(vm === undefined ? this.all() : this.of(vm), files);
+    const records = vm === undefined ? this.all() : this.of(vm);
+    if (records.length === 0) return [];
+    const identities = new Set(files.map(this.#host.identityOf));
+    return records.filter(({ identity }) => identity !== null && identities.has(identity));
   }
 
   write(record: ImageRecord): void {
     const { vm, disk, file } = record;
-    const directory = this.directoryOf(vm);
+    const { files } = this.#host;
     const mark = createHash('sha256').update(file).digest('hex').slice(0, 8);
-    const path = join(directory, `${disk}-${mark}${SUFFIX}`);
+    const path = join(this.directoryOf(vm), `${disk}-${mark}${SUFFIX}`);
     this.createDirectory(vm);
     // A device number may change with a reboot, so a device is identified by its path.
-    const identity = isDevice(file) ? null : identityOf(file);
-    writeFileSync(`${path}.new`, JSON.stringify(schema.parse({ ...record, identity })), {
-      mode: 0o600,
-    });
-    syncPath(`${path}.new`);
-    renameSync(`${path}.new`, path);
-    for (const older of this.about([file])) if (older.path !== path) rmSync(older.path);
-    syncPath(directory);
+    const identity = this.#host.isDevice(file) ? null : this.#host.identityOf(file);
+    files.write(path, JSON.stringify(schema.parse({ ...record, identity })), 'durable');
+    for (const older of this.about([file]))
+      if (older.path !== path) files.remove(older.path, 'durable');
   }
 
   remove(file: string): void {
-    for (const { path } of this.about([file])) rmSync(path);
+    for (const { path } of this.about([file])) this.#host.files.remove(path);
   }
-}
-
-function among(
-  records: readonly StoredRecord[],
-  files: readonly string[],
-): readonly StoredRecord[] {
-  if (records.length === 0) return [];
-  const identities = new Set(files.map(identityOf));
-  return records.filter(({ identity }) => identity !== null && identities.has(identity));
-}
-
-function parse(path: string, text: string): StoredRecord {
-  const record = schema.parse(JSON.parse(text));
-  return { ...record, path, identity: record.identity ?? identityOf(record.file) };
 }
 
 function newestFirst(reads: readonly RecordRead<StoredRecord>[]): readonly StoredRecord[] {

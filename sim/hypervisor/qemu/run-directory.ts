@@ -1,0 +1,35 @@
+/** The shipped records of QEMU's run directories, on a simulated host. */
+import { QemuRecords, RunRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
+import type { SimHost } from '../../world/host.ts';
+import { storageOf } from '../disk/storage.ts';
+import type { GuestProcess } from '../guest-process.ts';
+import { PAGE_BYTES } from '../memory.ts';
+import { dataDirOf } from '../record-files.ts';
+
+export function qemuRecordsOf(host: SimHost): QemuRecords {
+  return new QemuRecords(`${dataDirOf(host)}/qemu-guests`, storageOf(host).records);
+}
+
+export function runRecordsOf({ simHost, vm, instance }: GuestProcess): RunRecords {
+  const directory = `${dataDirOf(simHost)}/qemu-guests/${vm}-${instance}`;
+  return new RunRecords(directory, storageOf(simHost).records);
+}
+
+/** Like the real launcher, kills a new QEMU that it cannot record. */
+export function recordQemu(qemu: GuestProcess, cause: 'own' | 'stopped'): void {
+  const run = runRecordsOf(qemu);
+  const memoryBytes = qemu.memory.pageCount * PAGE_BYTES;
+  try {
+    run.writeGuest({
+      qmpPath: qemu.reference.socketPath,
+      memoryBytes,
+      machine: {},
+      args: [],
+      sharedDisks: [],
+    });
+    run.notePauseCause(cause);
+  } catch (error) {
+    qemu.kill();
+    throw error;
+  }
+}

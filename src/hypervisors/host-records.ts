@@ -1,0 +1,27 @@
+/** The drivers' records on the host's own file system. */
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import type { RecordFiles } from '../ports/storage.ts';
+import { syncPath } from './image-files.ts';
+
+/** Only the owner may read them, because some hold the passwords of consoles. */
+export const HOST_RECORDS: RecordFiles = {
+  read: (path) => readFileSync(path, 'utf8'),
+  list: (directory) => readdirSync(directory),
+  write: (path, text, durability) => {
+    writeFileSync(`${path}.new`, text, { mode: 0o600 });
+    if (durability === 'durable') syncPath(`${path}.new`);
+    renameSync(`${path}.new`, path);
+    if (durability === 'durable') syncPath(dirname(path));
+  },
+  makeDirectory: (path, durability) => {
+    const first = mkdirSync(path, { recursive: true, mode: 0o700 });
+    if (first === undefined || durability !== 'durable') return;
+    for (let made = path; made.startsWith(first); made = dirname(made)) syncPath(dirname(made));
+  },
+  rename: (from, to) => renameSync(from, to),
+  remove: (path, durability) => {
+    rmSync(path, { force: true });
+    if (durability === 'durable') syncPath(dirname(path));
+  },
+};

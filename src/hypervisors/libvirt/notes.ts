@@ -1,0 +1,50 @@
+/** The driver's record of each active domain, which tells a later agent of an unfinished migration. */
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { DomainNote, DomainNotes } from '../../ports/libvirt/host.ts';
+import type { RecordFiles } from '../../ports/storage.ts';
+import { ifPresent, listRecordFiles, type RecordRead, readRecordFile } from '../record-file.ts';
+
+/** Leaves room for the endings of a note's file. */
+const FILE_NAME_MAX = 246;
+
+const schema: z.ZodType<DomainNote> = z.looseObject({ name: z.string(), uuid: z.string() });
+
+export function notesIn(files: RecordFiles, directory: string): DomainNotes {
+  /** A note that becomes unreadable must not make this agent forget a migration. */
+  const lastSeen = new Map<string, DomainNote>();
+  const pathOf = (name: string): string => join(directory, `${fileNameOf(name)}.json`);
+  const examine = (path: string): RecordRead<DomainNote> =>
+    readRecordFile(files, path, (text) => schema.parse(JSON.parse(text)));
+  return {
+    all: () =>
+      listRecordFiles(files, directory)
+        .filter((file) => file.endsWith('.json'))
+        .flatMap((file) => ifPresent(examine(join(directory, file))) ?? []),
+    read: (name) => {
+      const read = examine(pathOf(name));
+      if (read.type === 'present') lastSeen.set(name, read.value);
+      if (read.type === 'absent') lastSeen.delete(name);
+      return lastSeen.get(name) ?? null;
+    },
+    problemWith: (name) => {
+      const read = examine(pathOf(name));
+      return read.type === 'unreadable' ? read.error : null;
+    },
+    write: (note) => {
+      files.makeDirectory(directory);
+      files.write(pathOf(note.name), JSON.stringify(note));
+      lastSeen.set(note.name, note);
+    },
+    remove: (name) => {
+      files.remove(pathOf(name));
+      lastSeen.delete(name);
+    },
+  };
+}
+
+/** Encoding makes a name in another script up to three times as long. */
+function fileNameOf(name: string): string {
+  const encoded = encodeURIComponent(name);
+  return encoded.length <= FILE_NAME_MAX ? encoded : `=${name}`;
+}
