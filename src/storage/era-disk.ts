@@ -3,10 +3,11 @@
  * log. The first era uses the directory `raft/` or `pbft/`. Later eras share `log/`: in era 3,
  * `raft/NAME` is stored as `log/3.raft.NAME`.
  */
+
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { EngineName } from '../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { inTurn } from '../util/in-turn.ts';
+import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
 
 const FOLDER = 'log/';
 
@@ -21,14 +22,14 @@ export function openEraDisk(
   done: Completion<Disk>,
 ): void {
   if (era === 1) return openFirst(disk, engine, done);
-  disk.list(FOLDER, (listed) => {
-    if (!listed.ok) return done(listed);
-    inTurn(
-      listed.value.filter(({ name }) => Number.parseInt(name.slice(FOLDER.length), 10) < era - 1),
-      ({ name }, removed: Completion<void>) => disk.remove(name, removed),
-      (removed) => done(removed.ok ? succeeded(within(disk, `${FOLDER}${era}.`)) : removed),
-    );
-  });
+  runPlainSteps(openLater(disk, era), done);
+}
+
+function* openLater(disk: Disk, era: number): Steps<Disk> {
+  const files = yield* call<readonly DiskFile[]>((done) => disk.list(FOLDER, done));
+  const old = files.filter(({ name }) => Number.parseInt(name.slice(FOLDER.length), 10) < era - 1);
+  yield* callEach(old, ({ name }, done) => disk.remove(name, done));
+  return within(disk, `${FOLDER}${era}.`);
 }
 
 function within(disk: Disk, prefix: string): Disk {

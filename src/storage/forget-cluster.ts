@@ -2,9 +2,11 @@
  * Prepares the data directory of a stopped agent for rejoining its cluster as a new host. The
  * records of its VMs and their disks stay. If this is interrupted, it can be repeated.
  */
-import type { Disk } from '../ports/disk.ts';
-import { type Completion, succeeded } from '../util/errors.ts';
-import { inTurn } from '../util/in-turn.ts';
+
+import type { Disk, DiskFile } from '../ports/disk.ts';
+import type { StoredRecord } from '../ports/storage.ts';
+import type { Completion } from '../util/errors.ts';
+import { call, runPlainSteps, type Steps, tryCall } from '../util/steps.ts';
 import { DiskStorage } from './records.ts';
 
 /**
@@ -19,31 +21,25 @@ const FORMER = 'former/';
 export const FORMER_CLUSTER_KEY = 'owner/former-cluster';
 
 export function forgetCluster(disk: Disk, rejoinKey: string, done: Completion<void>): void {
+  runPlainSteps(forget(disk, rejoinKey), done);
+}
+
+function* forget(disk: Disk, rejoinKey: string): Steps<void> {
   const storage = new DiskStorage(disk);
-  const mark = (next: Completion<unknown>): void =>
-    storage.put(rejoinKey, new TextEncoder().encode('{}'), next);
+  yield* call((done) => storage.put(rejoinKey, new TextEncoder().encode('{}'), done));
   // A damaged record may be the very reason for the rejoin.
-  const copyCluster = (next: Completion<unknown>): void =>
-    storage.list('owner/cluster', (listed) => {
-      const [known] = listed.ok ? listed.value : [];
-      if (known === undefined) next(succeeded(undefined));
-      else storage.put(FORMER_CLUSTER_KEY, known.value, next);
-    });
-  const moveAside = (prefix: string) => (next: Completion<unknown>) =>
-    disk.list(prefix, (listed) => {
-      if (!listed.ok) return next(listed);
-      inTurn(
-        listed.value.filter(({ name }) => name !== rejoinKey && name !== FORMER_CLUSTER_KEY),
-        ({ name }, one: Completion<void>) =>
-          prefix === 'off/'
-            ? disk.remove(name, one)
-            : disk.rename(name, FORMER + name.replace('/', '.'), one),
-        (moved) => (moved.ok ? disk.syncDir(next) : next(moved)),
-      );
-    });
-  inTurn(
-    [mark, copyCluster, ...FORGOTTEN.map(moveAside)],
-    (step, next: Completion<unknown>) => step(next),
-    (ran) => done(ran.ok ? succeeded(undefined) : ran),
+  const listed = yield* tryCall<readonly StoredRecord[]>((done) =>
+    storage.list('owner/cluster', done),
   );
+  const [known] = listed.ok ? listed.value : [];
+  if (known !== undefined)
+    yield* call((done) => storage.put(FORMER_CLUSTER_KEY, known.value, done));
+  for (const prefix of FORGOTTEN) {
+    for (const { name } of yield* call<readonly DiskFile[]>((done) => disk.list(prefix, done))) {
+      if (name === rejoinKey || name === FORMER_CLUSTER_KEY) continue;
+      if (prefix === 'off/') yield* call((done) => disk.remove(name, done));
+      else yield* call((done) => disk.rename(name, FORMER + name.replace('/', '.'), done));
+    }
+    yield* call((done) => disk.syncDir(done));
+  }
 }

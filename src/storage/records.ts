@@ -3,17 +3,16 @@
  * renamed; then the directory is synced. A crash leaves the old or the new record, never half.
  * Operations become durable in call order.
  */
-import type { Disk } from '../ports/disk.ts';
+
+import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Storage, StoredRecord } from '../ports/storage.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { inTurn } from '../util/in-turn.ts';
+import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
 import { decodeRecord, encodeRecord } from './record-format.ts';
 
 const KEY = /^[a-z0-9-]+\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+$/u;
 const TEMPORARY_SUFFIX = '.tmp~';
-
-type Step = (next: Completion<void>) => void;
 
 export class DiskStorage implements Storage {
   readonly #disk: Disk;
@@ -27,60 +26,20 @@ export class DiskStorage implements Storage {
 
   /** Removes the temporary files of `put` calls that a crash interrupted. */
   tidy(done: Completion<void>): void {
-    this.#inOrder<void>(done, (answer) => {
-      this.#disk.list('', (listed) => {
-        if (!listed.ok) return answer(listed);
-        const names = listed.value.map(({ name }) => name).filter(isTemporaryRecord);
-        this.#steps(
-          names.map(
-            (name): Step =>
-              (next) =>
-                this.#disk.remove(name, next),
-          ),
-          answer,
-        );
-      });
-    });
+    this.#run(this.#tidy(), done);
   }
 
   put(key: string, value: Uint8Array, done: Completion<void>): void {
-    const disk = this.#disk;
-    const record = encodeRecord(checkedKey(key), value);
-    const name = fileOf(key);
-    const temporary = `${name}${TEMPORARY_SUFFIX}`;
-    this.#inOrder<void>(done, (answer) => {
-      const work: readonly Step[] = [
-        (next) => disk.truncate(temporary, 0, next),
-        (next) => disk.writeAt(temporary, 0, record, next),
-        (next) => disk.fdatasync(temporary, next),
-        (next) => disk.rename(temporary, name, next),
-        (next) => disk.syncDir(next),
-      ];
-      this.#steps(work, answer);
-    });
+    this.#run(this.#put(fileOf(checkedKey(key)), encodeRecord(key, value)), done);
   }
 
   remove(key: string, done: Completion<void>): void {
-    const disk = this.#disk;
-    const name = fileOf(checkedKey(key));
-    this.#inOrder<void>(done, (answer) => {
-      this.#steps([(next) => disk.remove(name, next), (next) => disk.syncDir(next)], answer);
-    });
+    this.#run(this.#remove(fileOf(checkedKey(key))), done);
   }
 
   list(prefix: string, done: Completion<readonly StoredRecord[]>): void {
     assert(/^[a-z0-9-]+\//.test(prefix), `a prefix starts with a kind, got "${prefix}"`);
-    this.#inOrder<readonly StoredRecord[]>(done, (answer) => {
-      this.#disk.list(prefix, (listed) => {
-        if (!listed.ok) return answer(listed);
-        const records = listed.value.filter(({ name }) => !isTemporaryRecord(name));
-        inTurn(
-          records,
-          ({ name, size }, next: Completion<StoredRecord>) => this.#read(name, size, next),
-          answer,
-        );
-      });
-    });
+    this.#run(this.#list(prefix), done);
   }
 
   /** Completes after the queued operations. Later calls get `ERR_DWCP_CLOSED`. */
@@ -89,25 +48,40 @@ export class DiskStorage implements Storage {
     this.#isClosed = true;
   }
 
-  #read(name: string, size: number, done: Completion<StoredRecord>): void {
-    const key = keyOf(name);
-    this.#disk.readAt(name, 0, size, (outcome) => {
-      if (!outcome.ok) return done(outcome);
-      try {
-        done(succeeded({ key, value: decodeRecord(key, outcome.value) }));
-      } catch (error) {
-        if (!(error instanceof DwcpError)) throw error;
-        done(failed(error));
-      }
-    });
+  *#tidy(): Steps<void> {
+    const files = yield* call<readonly DiskFile[]>((done) => this.#disk.list('', done));
+    const names = files.map(({ name }) => name).filter(isTemporaryRecord);
+    yield* callEach(names, (name, done) => this.#disk.remove(name, done));
   }
 
-  #steps(work: readonly Step[], done: Completion<void>): void {
-    inTurn(
-      work,
-      (step: Step, next: Completion<void>) => step(next),
-      (outcome) => done(outcome.ok ? succeeded(undefined) : outcome),
-    );
+  *#put(name: string, record: Uint8Array): Steps<void> {
+    const disk = this.#disk;
+    const temporary = `${name}${TEMPORARY_SUFFIX}`;
+    yield* call((done) => disk.truncate(temporary, 0, done));
+    yield* call((done) => disk.writeAt(temporary, 0, record, done));
+    yield* call((done) => disk.fdatasync(temporary, done));
+    yield* call((done) => disk.rename(temporary, name, done));
+    yield* call((done) => disk.syncDir(done));
+  }
+
+  *#remove(name: string): Steps<void> {
+    yield* call((done) => this.#disk.remove(name, done));
+    yield* call((done) => this.#disk.syncDir(done));
+  }
+
+  *#list(prefix: string): Steps<readonly StoredRecord[]> {
+    const files = yield* call<readonly DiskFile[]>((done) => this.#disk.list(prefix, done));
+    const records: StoredRecord[] = [];
+    for (const { name, size } of files.filter((file) => !isTemporaryRecord(file.name))) {
+      const bytes = yield* call<Uint8Array>((done) => this.#disk.readAt(name, 0, size, done));
+      const key = keyOf(name);
+      records.push({ key, value: decodeRecord(key, bytes) });
+    }
+    return records;
+  }
+
+  #run<T>(steps: Steps<T>, done: Completion<T>): void {
+    this.#inOrder(done, (answer) => runPlainSteps(steps, answer));
   }
 
   #inOrder<T>(done: Completion<T>, work: (answer: Completion<T>) => void): void {

@@ -1,4 +1,4 @@
-import { type Completion, failed, type Outcome, succeeded } from './errors.ts';
+import { type Completion, failed, type Outcome, outcomeOf, succeeded } from './errors.ts';
 import { guestError } from './promised.ts';
 
 /** The part of the clock port that steps need. */
@@ -19,6 +19,14 @@ export function* call<T>(ask: (done: Completion<T>) => void): Steps<T> {
   const outcome = yield* tryCall(ask);
   if (!outcome.ok) throw outcome.error;
   return outcome.value;
+}
+
+/** Makes one call after another, up to the first failure. */
+export function* callEach<T>(
+  items: Iterable<T>,
+  ask: (item: T, done: Completion<void>) => void,
+): Steps<void> {
+  for (const item of items) yield* call<void>((done) => ask(item, done));
 }
 
 export function sleep(clock: Clock, ms: number): Steps<void> {
@@ -42,6 +50,20 @@ export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>):
   };
   resume(succeeded(undefined));
   isStarting = false;
+}
+
+/**
+ * Runs steps without a clock. Only a `DwcpError` fails them, and any other exception is rethrown.
+ * Steps that make no call complete at once.
+ */
+export function runPlainSteps<T>(steps: Steps<T>, done: Completion<T>): void {
+  const resume = (outcome: Outcome<unknown>): void => {
+    const next = outcomeOf(() => steps.next(outcome));
+    if (!next.ok) done(next);
+    else if (next.value.done) done(succeeded(next.value.value));
+    else next.value.value(resume);
+  };
+  resume(succeeded(undefined));
 }
 
 /**

@@ -1,9 +1,11 @@
 /** Migration steps that take more than one call, or that not every kind of VM supports. */
+
 import type { Guest, IncomingGuest, OutgoingMigration } from '../../ports/hypervisor.ts';
+import type { StoredRecord } from '../../ports/storage.ts';
 import type { LadderHelp } from '../../protocols/migration/ladder.ts';
 import type { SourceInput } from '../../protocols/migration/source.ts';
-import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { inTurn } from '../../util/in-turn.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import type { ActorContext } from '../host/system.ts';
 import { linkDown } from '../link/errors.ts';
 import { checkSource } from './handover.ts';
@@ -35,14 +37,12 @@ function forgetEarlierSwitchovers(
   { storage, terms }: SourceSessionOptions,
   done: Completion<unknown>,
 ): void {
-  storage.list('fence/', (listed) => {
-    if (!listed.ok) return done(listed);
-    const earlier = outcomeOf(() =>
-      listed.value.filter((record) => decodeFence(record).guestName === terms.guestName),
-    );
-    if (!earlier.ok) return done(earlier);
-    inTurn(earlier.value, ({ key }, one: Completion<void>) => storage.remove(key, one), done);
-  });
+  function* steps(): Steps<void> {
+    const records = yield* call<readonly StoredRecord[]>((next) => storage.list('fence/', next));
+    const earlier = records.filter((record) => decodeFence(record).guestName === terms.guestName);
+    yield* callEach(earlier, ({ key }, next) => storage.remove(key, next));
+  }
+  runPlainSteps(steps(), done);
 }
 
 /** The previous agent may have resumed the VM, and then failed to delete the switchover's record. */

@@ -13,8 +13,8 @@ import type {
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
 import type { OffNote } from '../../protocols/ownership/custody.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { inTurn } from '../../util/in-turn.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
+import { call, runPlainSteps, type Steps, tryCall } from '../../util/steps.ts';
 import {
   decodeArrival,
   decodeFence,
@@ -26,7 +26,7 @@ import {
 } from '../migration/records.ts';
 import type { EndReports } from './custody/end-reports.ts';
 import { decodeOffNotes, keepOffNote } from './custody/off-notes.ts';
-import { findArrival, findGuest, type SilentGuest } from './search.ts';
+import { type Found, findArrival, findGuest, type SilentGuest } from './search.ts';
 
 export interface Recovery {
   readonly guests: readonly RecoveredGuest[];
@@ -74,14 +74,10 @@ export function recover(
   done: Completion<Recovery>,
   ends?: EndReports,
 ): void {
-  const list = (kind: string, listed: Completion<readonly StoredRecord[]>): void =>
-    storage.list(`${kind}/`, listed);
-  const kinds = ['fence', 'arrival', 'guest', 'unlogged', 'incoming', 'outgoing', 'waiting', 'off'];
-  inTurn(kinds, list, (lists) => {
-    const records = lists.ok ? decodeRecords(lists.value) : lists;
-    if (!records.ok) return done(records);
-    new RecoveryRun(storage, hypervisors, records.value, ends).run(done);
-  });
+  function* steps(): Steps<Recovery> {
+    return yield* new RecoveryRun(storage, hypervisors, yield* readRecords(storage), ends).run();
+  }
+  runPlainSteps(steps(), done);
 }
 
 interface Records {
@@ -95,24 +91,19 @@ interface Records {
   readonly off: ReadonlyMap<string, OffNote>;
 }
 
-function decodeRecords(lists: readonly (readonly StoredRecord[])[]): Outcome<Records> {
-  const [fences = [], arrivals = [], guests = [], unlogged = [], ...moves] = lists;
-  const [incoming = [], outgoing = [], waiting = [], off = []] = moves;
-  try {
-    return succeeded({
-      fences: fences.map(decodeFence),
-      arrivals: arrivals.map(decodeArrival),
-      guests: guests.map(decodeGuest),
-      unlogged: unlogged.map(decodeGuest),
-      incoming: incoming.map(decodeIncoming),
-      outgoing: outgoing.map(decodeOutgoing),
-      waiting: waiting.map(decodeWaiting),
-      off: decodeOffNotes(off),
-    });
-  } catch (error) {
-    if (error instanceof DwcpError) return failed(error);
-    throw error;
-  }
+function* readRecords(storage: Storage): Steps<Records> {
+  const list = (kind: string): Steps<readonly StoredRecord[]> =>
+    call((done) => storage.list(`${kind}/`, done));
+  return {
+    fences: (yield* list('fence')).map(decodeFence),
+    arrivals: (yield* list('arrival')).map(decodeArrival),
+    guests: (yield* list('guest')).map(decodeGuest),
+    unlogged: (yield* list('unlogged')).map(decodeGuest),
+    incoming: (yield* list('incoming')).map(decodeIncoming),
+    outgoing: (yield* list('outgoing')).map(decodeOutgoing),
+    waiting: (yield* list('waiting')).map(decodeWaiting),
+    off: decodeOffNotes(yield* list('off')),
+  };
 }
 
 class RecoveryRun {
@@ -140,55 +131,37 @@ class RecoveryRun {
     this.#fenced = new Set(this.#fences.map((fence) => fence.guestName));
   }
 
-  run(done: Completion<Recovery>): void {
-    const { guests, arrivals, incoming, outgoing } = this.#records;
-    const stale = this.#records.fences.filter((fence) => this.#isStale(fence));
-    const forget = ({ migrationId }: FenceRecord, one: Completion<void>): void =>
-      this.#storage.remove(`fence/${migrationId}`, one);
-    const steps = [
-      (next: Completion<unknown>) => inTurn(stale, forget, next),
-      (next: Completion<unknown>) =>
-        inTurn(guests, (record, one) => this.#adopt(record, one), next),
-      (next: Completion<unknown>) =>
-        inTurn(arrivals, (record, one) => this.#find(record, one), next),
-      (next: Completion<unknown>) =>
-        inTurn(incoming, (record, one) => this.#findHalf(record, one), next),
-      (next: Completion<unknown>) =>
-        inTurn(outgoing, (record, one) => this.#findRounds(record, one), next),
-      (next: Completion<unknown>) => this.#removeOrphans(next),
-    ];
-    inTurn(
-      steps,
-      (step, next: Completion<unknown>) => step(next),
-      (ran) => {
-        done(ran.ok ? succeeded(this.#found()) : ran);
-      },
-    );
+  *run(): Steps<Recovery> {
+    const { fences, guests, arrivals, incoming, outgoing } = this.#records;
+    for (const fence of fences)
+      if (this.#isStale(fence)) yield* this.#forget(`fence/${fence.migrationId}`);
+    for (const record of guests) yield* this.#adopt(record);
+    for (const record of arrivals) yield* this.#findArrival(record);
+    for (const record of incoming) yield* this.#findIncoming(record);
+    for (const record of outgoing) yield* this.#findOutgoing(record);
+    yield* this.#removeOrphans();
+    return this.#found();
   }
 
-  #adopt({ reference, epoch }: Records['guests'][number], done: Completion<void>): void {
+  *#adopt({ reference, epoch }: Records['guests'][number]): Steps<void> {
     const { name } = reference;
-    findGuest(this.#hypervisors, reference, (found) => {
-      if (!found.ok) {
-        const fence = this.#fences.find(({ guestName }) => guestName === name) ?? null;
-        this.#isSilent({ type: 'guest', reference, epoch, fence }, found.error);
-        return done(succeeded(undefined));
-      }
-      if (found.value !== null) {
-        this.#guests.set(name, { guest: found.value, epoch });
-        return done(succeeded(undefined));
-      }
-      this.#faults.push(processGone(reference));
-      this.#ends?.add(name, epoch, 'hostDown');
-      const note = { epoch, isEnded: true };
-      if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
-      keepOffNote(this.#storage, name, this.#off.get(name) ?? note, (kept) => {
-        // Remove the dead VM's record, unless the VM was frozen for a migration's switchover. In
-        // that case the recovered migration session removes the record.
-        if (kept.ok && !this.#fenced.has(name)) this.#storage.remove(`guest/${name}`, done);
-        else done(kept);
-      });
-    });
+    const found = yield* tryCall<Found>((done) => findGuest(this.#hypervisors, reference, done));
+    if (!found.ok) {
+      const fence = this.#fences.find(({ guestName }) => guestName === name) ?? null;
+      return this.#isSilent({ type: 'guest', reference, epoch, fence }, found.error);
+    }
+    if (found.value !== null) return void this.#guests.set(name, { guest: found.value, epoch });
+    this.#faults.push(processGone(reference));
+    this.#ends?.add(name, epoch, 'hostDown');
+    const note = { epoch, isEnded: true };
+    if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
+    yield* call((done) => keepOffNote(this.#storage, name, this.#off.get(name) ?? note, done));
+    // The record of a VM that was frozen for switchover is removed by its recovered migration.
+    if (!this.#fenced.has(name)) yield* this.#forget(`guest/${name}`);
+  }
+
+  #forget(key: string): Steps<void> {
+    return call((done) => this.#storage.remove(key, done));
   }
 
   #isSilent(silent: SilentGuest, error: DwcpError): void {
@@ -200,69 +173,61 @@ class RecoveryRun {
    * Looks for the process of a VM that a migration had fully delivered. The temporary record of its
    * arrival is removed if the same process already has a permanent record.
    */
-  #find(record: ArrivalRecord, done: Completion<void>): void {
+  *#findArrival(record: ArrivalRecord): Steps<void> {
     const { guestName, migrationId, reference } = record;
     const own = this.#records.guests.find((guest) => guest.reference.name === guestName);
     if (own !== undefined && isSameProcess(own.reference, reference)) {
-      return this.#storage.remove(`arrival/${migrationId}`, done);
+      return yield* this.#forget(`arrival/${migrationId}`);
     }
-    findArrival(this.#hypervisors, record, (found) => {
-      if (found.ok) this.#arrivals.push({ record, guest: found.value });
-      else this.#isSilent({ type: 'arrival', reference, record }, found.error);
-      done(succeeded(undefined));
-    });
+    const found = yield* tryCall<Found>((done) => findArrival(this.#hypervisors, record, done));
+    if (found.ok) this.#arrivals.push({ record, guest: found.value });
+    else this.#isSilent({ type: 'arrival', reference, record }, found.error);
   }
 
   /**
    * Recovers a VM that a migration had only partly delivered. The record of that migration is
    * obsolete if the VM has since fully arrived or its process is gone.
    */
-  #findHalf(record: IncomingRecord, done: Completion<void>): void {
+  *#findIncoming(record: IncomingRecord): Steps<void> {
     const { reference, terms } = record;
     const { guests, arrivals } = this.#records;
     const isWhole = [...guests, ...arrivals].some((whole) => {
       return isSameProcess(whole.reference, reference);
     });
-    const forget = (): void => this.#storage.remove(`incoming/${terms.migrationId}`, done);
-    if (isWhole) return forget();
-    findGuest(this.#hypervisors, reference, (found) => {
-      // A partly received VM that does not respond loses its record, and is then killed as an
-      // orphan.
-      if (!found.ok) this.#faults.push(found.error);
-      if (!found.ok || found.value === null) return forget();
-      this.#incoming.push({ record, guest: found.value });
-      done(succeeded(undefined));
-    });
+    const key = `incoming/${terms.migrationId}`;
+    if (isWhole) return yield* this.#forget(key);
+    const found = yield* tryCall<Found>((done) => findGuest(this.#hypervisors, reference, done));
+    // A partly received VM that does not respond loses its record, and is then killed as an
+    // orphan.
+    if (!found.ok) this.#faults.push(found.error);
+    if (!found.ok || found.value === null) return yield* this.#forget(key);
+    this.#incoming.push({ record, guest: found.value });
   }
 
   /**
    * Recovers an outgoing migration that was in pre-copy. Its record is removed instead if the VM is
    * gone, or was already frozen for switchover (it has a `fence/` record).
    */
-  #findRounds(record: OutgoingRecord, done: Completion<void>): void {
+  *#findOutgoing(record: OutgoingRecord): Steps<void> {
     const { reference, terms } = record;
     const { guestName, migrationId } = terms;
     const guest = this.#guests.get(guestName)?.guest ?? null;
     const isHere = guest !== null && isSameProcess(guest.reference, reference);
     if (!isHere || this.#fenced.has(guestName)) {
-      return this.#storage.remove(`outgoing/${migrationId}`, done);
+      return yield* this.#forget(`outgoing/${migrationId}`);
     }
     this.#outgoing.push({ record, guest });
-    done(succeeded(undefined));
   }
 
-  #removeOrphans(done: Completion<unknown>): void {
+  *#removeOrphans(): Steps<void> {
     const keep = new Set(
       [
         ...[...this.#records.guests, ...this.#records.arrivals, ...this.#fences],
         ...this.#incoming.map(({ record }) => record),
       ].map(({ reference }) => reference.socketPath),
     );
-    inTurn(
-      this.#hypervisors.values(),
-      (hypervisor, next: Completion<readonly string[]>) => hypervisor.removeOrphans(keep, next),
-      done,
-    );
+    for (const hypervisor of this.#hypervisors.values())
+      yield* call((done) => hypervisor.removeOrphans(keep, done));
   }
 
   /**

@@ -3,9 +3,10 @@
  * unfinished migrations, which only that release can finish. Its VMs are marked, because the log
  * does not know them yet.
  */
+
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { inTurn } from '../../util/in-turn.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
+import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 
 /**
  * The storage key prefixes under which releases without the replicated log recorded unfinished
@@ -24,31 +25,20 @@ export function unloggedKey(guestName: string): string {
  * of the directory. If it refuses (`ERR_DWCP_STORAGE`), nothing was changed.
  */
 export function upgrade(storage: Storage, dataDir: string, done: Completion<void>): void {
-  storage.list('owner/', (owner) => {
-    if (!owner.ok) return done(owner);
-    if (owner.value.length > 0) return done(succeeded(undefined));
-    const list = (kind: string, listed: Completion<readonly StoredRecord[]>): void =>
-      storage.list(`${kind}/`, listed);
-    inTurn(UNSETTLED, list, (lists) => {
-      if (!lists.ok) return done(lists);
-      const keys = lists.value.flat().map(({ key }) => key);
-      if (keys.length > 0) return done(failed(unsettled(dataDir, keys)));
-      noteGuests(storage, done);
-    });
-  });
+  runPlainSteps(upgradeSteps(storage, dataDir), done);
 }
 
-/**
- * Marks every recorded VM as predating the replicated log. The marks are written before the cluster
- * is bootstrapped, so that after a crash in between this step simply runs again.
- */
-function noteGuests(storage: Storage, done: Completion<void>): void {
-  storage.list('guest/', (guests) => {
-    if (!guests.ok) return done(guests);
-    const note = ({ key, value }: StoredRecord, one: Completion<void>): void =>
-      storage.put(unloggedKey(key.slice('guest/'.length)), value, one);
-    inTurn(guests.value, note, (noted) => done(noted.ok ? succeeded(undefined) : noted));
-  });
+function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {
+  const list = (kind: string): Steps<readonly StoredRecord[]> =>
+    call((done) => storage.list(`${kind}/`, done));
+  if ((yield* list('owner')).length > 0) return;
+  const keys: string[] = [];
+  for (const kind of UNSETTLED) keys.push(...(yield* list(kind)).map(({ key }) => key));
+  if (keys.length > 0) throw unsettled(dataDir, keys);
+  // The marks are written before the cluster is bootstrapped, so after a crash this runs again.
+  yield* callEach(yield* list('guest'), ({ key, value }, done) =>
+    storage.put(unloggedKey(key.slice('guest/'.length)), value, done),
+  );
 }
 
 function unsettled(dataDir: string, keys: readonly string[]): DwcpError {

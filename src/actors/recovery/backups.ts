@@ -1,4 +1,5 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. None of them starts a VM or gives it an owner. */
+
 import type { DwcpNode } from '../../api.ts';
 import type { Backup, RestoreReport } from '../../ports/recovery.ts';
 import type { VmPorts } from '../../ports/vms.ts';
@@ -8,7 +9,7 @@ import { hasHadIdentity } from '../../protocols/recovery/record.ts';
 import { needsUpgrade, undefinedVm } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { inTurn } from '../../util/in-turn.ts';
+import { callEach, runPlainSteps } from '../../util/steps.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
@@ -203,7 +204,7 @@ function writeAll(writes: readonly Write[], atOnce: number, done: Completion<voi
     };
     for (const write of batch) write(written);
   };
-  inTurn(batches, writeBatch, (ran) => {
+  runPlainSteps(callEach(batches, writeBatch), (ran) => {
     const error = ran.ok ? unbacked : ran.error;
     done(error === null ? succeeded(undefined) : failed(error));
   });

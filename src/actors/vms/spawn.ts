@@ -25,7 +25,7 @@ import type {
 } from '../../protocols/vms/procedure.ts';
 import { procedureFor, refusalOfPeer } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { inTurn } from '../../util/in-turn.ts';
+import { callEach, runPlainSteps } from '../../util/steps.ts';
 import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
 import { notTaken } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
@@ -279,11 +279,8 @@ export class SpawnedVms {
       ports.checkMounts?.bind(ports, vm, spec, templates),
       volumes?.checkBoot.bind(volumes, vm, spec),
     ].filter((check) => check !== undefined);
-    inTurn(
-      checks,
-      (check, done: Completion<void>) => check(done),
-      (checked) => (checked.ok ? next() : fail(checked)),
-    );
+    const steps = callEach(checks, (check, done) => check(done));
+    runPlainSteps(steps, (checked) => (checked.ok ? next() : fail(checked)));
   }
 
   #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {

@@ -2,14 +2,15 @@
  * Recovers a log from its files. All checks come before the first write, so a refused log is left
  * untouched. The unacknowledged leftovers of a crash are removed at the end.
  */
+
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { reaches } from '../../protocols/raft/damage.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { inTurn } from '../../util/in-turn.ts';
+import { type Completion, outcomeOf, succeeded } from '../../util/errors.ts';
+import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import {
   type LogSummary,
   readSegmentHeader,
@@ -74,13 +75,13 @@ export function recover(
     const files = listed.value;
     disk.readAt(STATE_FILE, 0, VOTE_FILE_BYTES, (state) => {
       if (!state.ok) return done(state);
-      const found = attempt(() => segmentsAndVote(files, state.value, identity));
+      const found = outcomeOf(() => segmentsAndVote(files, state.value, identity));
       if (!found.ok) return done(found);
       if (found.value === null) return done(succeeded(null));
       const { vote, sequences } = found.value;
       readSegments(disk, identity, files, sequences, (read) => {
         if (!read.ok) return done(read);
-        const replayed = attempt(() => replay(read.value, vote));
+        const replayed = outcomeOf(() => replay(read.value, vote));
         if (!replayed.ok) return done(replayed);
         const { summary } = replayed.value;
         checkSnapshot(disk, identity, digest, summary.snapshot, (checked) => {
@@ -94,15 +95,6 @@ export function recover(
       });
     });
   });
-}
-
-function attempt<T>(work: () => T): Outcome<T> {
-  try {
-    return succeeded(work());
-  } catch (error) {
-    if (error instanceof DwcpError) return failed(error);
-    throw error;
-  }
 }
 
 /**
@@ -140,17 +132,18 @@ function readSegments(
   done: Completion<readonly Read[]>,
 ): void {
   const sizes = new Map(files.map(({ name, size }) => [name, size]));
-  inTurn<number, Read>(
-    sequences,
-    (sequence, next) => {
+  function* readAll(): Steps<readonly Read[]> {
+    const reads: Read[] = [];
+    for (const sequence of sequences) {
       const file = segmentFile(sequence);
-      disk.readAt(file, 0, sizes.get(file) ?? 0, (outcome) => {
-        if (!outcome.ok) return next(outcome);
-        next(attempt(() => segmentRead(file, outcome.value, sequence, identity)));
-      });
-    },
-    done,
-  );
+      const bytes = yield* call<Uint8Array>((next) =>
+        disk.readAt(file, 0, sizes.get(file) ?? 0, next),
+      );
+      reads.push(segmentRead(file, bytes, sequence, identity));
+    }
+    return reads;
+  }
+  runPlainSteps(readAll(), done);
 }
 
 function segmentRead(
@@ -250,14 +243,14 @@ function checkSnapshot(
   done: Completion<void>,
 ): void {
   if (snapshot.index === 0) return done(succeeded(undefined));
-  const name = attempt(() => snapshotFile(snapshot));
+  const name = outcomeOf(() => snapshotFile(snapshot));
   if (!name.ok) return done(name);
   const file = name.value;
   const length = snapshot.sizeBytes + SNAPSHOT_HEADER_BYTES_MAX;
   disk.readAt(file, 0, length, (outcome) => {
     if (!outcome.ok) return done(outcome);
     done(
-      attempt(() => {
+      outcomeOf(() => {
         const bytes = outcome.value;
         if (bytes.length === 0)
           throw corrupt(file, 0, 'this saved copy of the cluster state is missing or empty');
@@ -285,7 +278,7 @@ function readPartial(
 ): void {
   disk.readAt(PARTIAL_FILE, 0, SNAPSHOT_HEADER_BYTES_MAX, (outcome) => {
     if (!outcome.ok) return done(outcome);
-    const read = attempt(() => readSnapshotHeader(outcome.value, identity, PARTIAL_FILE));
+    const read = outcomeOf(() => readSnapshotHeader(outcome.value, identity, PARTIAL_FILE));
     if (!read.ok) return done(succeeded(null));
     const layout = read.value;
     const { index, sizeBytes } = layout.snapshot;
@@ -314,9 +307,8 @@ function tidy(
       const sequence = segmentOf(name);
       return sequence !== null && sequence < oldest;
     });
-  inTurn<string, void>(
-    useless,
-    (name, next) => disk.remove(name, next),
+  runPlainSteps(
+    callEach(useless, (name, next) => disk.remove(name, next)),
     (outcome) => done(outcome.ok ? succeeded(recovered) : outcome),
   );
 }
