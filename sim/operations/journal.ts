@@ -6,7 +6,7 @@ import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { NodeEvent } from '../../src/api.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
-import type { VmOwnership } from '../../src/protocols/ownership/types.ts';
+import type { OwnershipCommand, VmOwnership } from '../../src/protocols/ownership/types.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
 import type { RecordStep } from '../agents/telling-storage.ts';
 import type { SimHost } from '../world/host.ts';
@@ -20,6 +20,10 @@ interface Happenings {
   readonly event: { readonly event: NodeEvent };
   /** The host applied a change of a VM's entry. */
   readonly entry: { readonly vm: string; readonly now: VmOwnership | null };
+  /** The host sends a command to the log, and gets its outcome. */
+  readonly proposed: { readonly command: OwnershipCommand };
+  readonly decided: { readonly command: OwnershipCommand };
+  readonly virshStart: { readonly vm: string; readonly stage: 'begun' | 'answered' };
   readonly record: RecordStep;
   readonly directoryReplaced: { readonly by: 'nothing' | 'backup' };
   readonly booting: { readonly vm: string; readonly spec: VmSpec };
@@ -29,6 +33,8 @@ interface Happenings {
   readonly copyStarted: { readonly copy: Copy };
   readonly copyEnded: { readonly copy: Copy };
   readonly fencing: { readonly target: SimHost; readonly stage: 'begun' | 'succeeded' | 'failed' };
+  /** A shutdown without an agent lets its host go down. */
+  readonly buttonsPressed: null;
   readonly asked: { readonly call: Call };
   readonly answered: { readonly call: Call; readonly outcome: Outcome<unknown> };
   /** An operator has followed a plan to its end. */

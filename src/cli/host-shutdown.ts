@@ -3,7 +3,8 @@
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isInGuestScope } from '../hypervisors/control-group.ts';
-import { pressPowerButtons } from '../hypervisors/qemu/real/power-buttons.ts';
+import { pressPowerButtons } from '../hypervisors/qemu/guest/power-buttons.ts';
+import { unmanagedQemus } from '../hypervisors/qemu/real/unmanaged-qemus.ts';
 import { allPids, linkOf } from '../hypervisors/vmm/find-process.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { HOST_FILES } from '../system/host-files.ts';
@@ -52,7 +53,9 @@ async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress 
   } catch (error) {
     report('no agent can be used; pressing the power buttons of the VMs directly');
     killAgent();
-    await pressPowerButtons(DEFAULT_SHUTDOWN.timeoutMs);
+    await new Promise<void>((done) =>
+      pressPowerButtons(unmanagedQemus(), DEFAULT_SHUTDOWN.timeoutMs, done),
+    );
     throw error;
   }
 }

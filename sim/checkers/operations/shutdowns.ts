@@ -2,8 +2,10 @@
  * Checks that no VM boots on a host that is shutting down or lacks its mounts, and that a host is
  * told to go down only when no VM runs there unreported.
  */
+
 import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
-import type { Site } from '../../operations/site/site.ts';
+import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
+import { SHUTDOWN_TIMEOUT_MS, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
 
 export function watchShutdowns(site: Site): void {
@@ -28,6 +30,23 @@ export function watchShutdowns(site: Site): void {
       if (!process.isExecuting || isForgotten || remaining.includes(process.vm)) continue;
       world.violate('shutdowns', `${host.name} may go down, but ${process.vm} still runs there`);
     }
+  });
+  journal.on('buttonsPressed', (host) => {
+    // Less 1% for clock drift.
+    const isLate =
+      world.nowUs - (site.machine(host).shutdownSinceUs ?? 0) >= SHUTDOWN_TIMEOUT_MS * 990;
+    const left = copies
+      .on(host)
+      .find(({ process }) => process.kind === 'qemu' && process.isExecuting);
+    if (left === undefined || (isLate && !site.isCalm)) return;
+    world.violate(
+      'shutdowns',
+      `${host.name} goes down without an agent, and ${left.process.vm} still runs there`,
+    );
+  });
+  journal.on('copyEnded', (host, { copy: { process } }) => {
+    const isClean = process instanceof SimQemu && process.hasShutDown;
+    world.sometimes('a guest shut down without an agent', isClean && host.up && !agents.node(host));
   });
   journal.on('booting', (host, { vm }) => {
     if (!site.machine(host).isMounted) {

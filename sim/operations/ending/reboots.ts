@@ -6,16 +6,22 @@ import type { Script } from '../operator/script.ts';
 import { type CatalogVm, mayRunOn } from '../site/catalog.ts';
 import { FENCING } from '../site/fencing-device.ts';
 import { SECOND_US } from '../site/site.ts';
-import { shutDownHost } from '../tasks/reboots.ts';
+import { shutDownHost, shutDownWithoutAgent } from '../tasks/reboots.ts';
 import { demand, holds } from './demand.ts';
 import { tolerated } from './drills.ts';
 
 export function* shutdownDrill(op: Operator): Script {
   const { world, copies, features, vms } = op.site;
+  // A QEMU's stall may outlast the faults, and such a QEMU cannot hear its power button.
+  while (
+    copies.living.some(({ process }) => process instanceof SimQemu && process.monitor.isSilent)
+  )
+    yield* op.sleep(1);
   const vm = op.pick(vms) as CatalogVm;
   const host = op.hostOf(vm.name);
   const guest = copies.of(vm.name)[0]?.process;
   if (host === undefined) return;
+  if (guest?.kind === 'qemu' && op.chance(30)) return yield* shutDownWithoutAgent(op, host, 0);
   const hasTarget = op.agents.some((other) => other !== host && mayRunOn(vm, other));
   const canFailOver = hasTarget && !op.hasLocalDisk(vm.name) && tolerated(op, host) > 0;
   const isDeaf = guest instanceof SimQemu && op.chance(25);

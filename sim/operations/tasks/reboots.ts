@@ -1,9 +1,13 @@
 /** Orderly shutdowns and reboots, as systemd runs them. */
+
+import { pressPowerButtons } from '../../../src/hypervisors/qemu/guest/power-buttons.ts';
 import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
+import { unmanagedQemus } from '../../hypervisor/qemu/unmanaged-qemus.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
+import { SHUTDOWN_TIMEOUT_MS } from '../site/site.ts';
 import { migrate } from './migrations.ts';
 import { pauseAWhile } from './monitor.ts';
 import { isWhole } from './outages.ts';
@@ -15,7 +19,8 @@ export function* rebootInOrder(op: Operator, vm: CatalogVm): Script {
   const meanwhile = op.pick([migrate, pauseAWhile, null]);
   if (meanwhile) perform(op.site.world, meanwhile(op, vm), () => {});
   yield* op.sleep(0, 0.2);
-  yield* shutDownHost(op, host, op.chance(30), op.drawUs(0, 20));
+  if (op.chance(20)) yield* shutDownWithoutAgent(op, host, op.drawUs(0, 6));
+  else yield* shutDownHost(op, host, op.chance(30), op.drawUs(0, 20));
 }
 
 export function* rebootAllInOrder(op: Operator): Script {
@@ -47,5 +52,28 @@ export function* shutDownHost(
   } finally {
     machine.powerOff(site.isCalm === isCalm ? offUs : 0, op.chance(50));
     machine.delayMounts(op.drawUs(0, 4));
+  }
+}
+
+/** The agent dies, and no other can start. The host goes down for `offUs`. */
+export function* shutDownWithoutAgent(op: Operator, host: SimHost, offUs: number): Script {
+  const { site } = op;
+  const machine = site.machine(host);
+  if (!op.agents.includes(host)) return;
+  const unlock = machine.lock();
+  machine.stopAgent(0);
+  machine.shutdownSinceUs ??= site.world.nowUs;
+  // The command is a process of its own, which faults strike as they do an agent.
+  host.restart();
+  let isOver = false;
+  pressPowerButtons(unmanagedQemus(site.agents.guests(host)), SHUTDOWN_TIMEOUT_MS, () => {
+    isOver = true;
+    site.journal.note('buttonsPressed', host, null);
+  });
+  try {
+    while (!isOver && host.up) yield* op.sleep(0.25);
+  } finally {
+    machine.powerOff(offUs, op.chance(50));
+    unlock();
   }
 }

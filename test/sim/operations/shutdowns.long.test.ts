@@ -7,6 +7,7 @@ import { Machine } from '../../../sim/operations/site/machine.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import { HostShutdown } from '../../../src/protocols/vms/host-shutdown.ts';
+import { PowerButtons } from '../../../src/protocols/vms/power-buttons.ts';
 
 const FEATURES: readonly Feature[] = ['reboots', 'maintenance', 'fencing'];
 const idle = { hosts: 3, plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
@@ -62,4 +63,9 @@ it('a shutdown that does not wait for its guests is found', ({ mock }) => {
 it('a start that does not wait for its mounts is found', ({ mock }) => {
   mock.method(Machine.prototype, 'mountProblem', () => null);
   assert.match(firstViolation(), /storage is not mounted/);
+});
+
+it('a shutdown without an agent that presses no button is found', ({ mock }) => {
+  mock.method(PowerButtons.prototype, 'step', () => [{ type: 'finish' }]);
+  assert.match(firstViolation(), /without an agent, and cache still runs/);
 });

@@ -1,0 +1,56 @@
+/**
+ * The last resort of a host that shuts down while no agent can run, as with a broken configuration.
+ * Nobody can say who owns a VM then, so this only presses power buttons, and resumes and kills nothing.
+ */
+import { Phases, type Transitions } from '../phases.ts';
+
+export type ButtonInput =
+  /** `qemus` are the QMP sockets of the QEMUs that dwcp started and that are still alive. */
+  | { readonly type: 'poll'; readonly nowUs: number; readonly qemus: readonly string[] }
+  | {
+      readonly type: 'pressed';
+      readonly qemu: string;
+      readonly guest: 'running' | 'paused' | 'unknown';
+    };
+
+export type ButtonEffect =
+  /** Answered by `pressed`. */
+  | { readonly type: 'press'; readonly qemu: string }
+  | { readonly type: 'pollAt'; readonly atUs: number }
+  | { readonly type: 'finish' };
+
+type Phase = 'pressing' | 'over';
+
+const TRANSITIONS: Transitions<Phase> = { pressing: ['pressing', 'over'], over: [] };
+/** A guest that is still booting misses its power button. */
+const PRESS_EVERY_US = 2_000_000;
+
+export class PowerButtons {
+  readonly #phases = new Phases<Phase>('the shutdown without an agent', TRANSITIONS, 'pressing');
+  readonly #untilUs: number;
+  /** A frozen QEMU does not answer, which must not hold up the others. */
+  readonly #unanswered = new Set<string>();
+  readonly #paused = new Set<string>();
+
+  constructor(untilUs: number) {
+    this.#untilUs = untilUs;
+  }
+
+  step(input: ButtonInput): readonly ButtonEffect[] {
+    if (input.type === 'poll') return this.#poll(input.nowUs, input.qemus);
+    this.#unanswered.delete(input.qemu);
+    if (input.guest === 'paused') this.#paused.add(input.qemu);
+    else this.#paused.delete(input.qemu);
+    return [];
+  }
+
+  #poll(nowUs: number, qemus: readonly string[]): readonly ButtonEffect[] {
+    const isOver = nowUs >= this.#untilUs || qemus.every((qemu) => this.#paused.has(qemu));
+    this.#phases.enter(isOver ? 'over' : 'pressing');
+    if (isOver) return [{ type: 'finish' }];
+    const due = qemus.filter((qemu) => !this.#unanswered.has(qemu));
+    for (const qemu of due) this.#unanswered.add(qemu);
+    const presses = due.map((qemu): ButtonEffect => ({ type: 'press', qemu }));
+    return [...presses, { type: 'pollAt', atUs: nowUs + PRESS_EVERY_US }];
+  }
+}
