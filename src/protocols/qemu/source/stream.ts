@@ -69,6 +69,8 @@ export class StreamSource {
   readonly #route: StreamRoute;
   #pauseAskedUs = 0;
   #isSampling = false;
+  /** QEMU's passes over the memory since the VM was paused. Null unless that pause was seen. */
+  #passesInPause: number | null = null;
   /**
    * The last `query-status` failed. No event will prompt another, so it is repeated on the sampling
    * timer.
@@ -182,7 +184,9 @@ export class StreamSource {
 
   #happened(event: QmpEvent): Effects {
     const { name, data } = event;
-    if (name === 'MIGRATION_PASS') return this.#rounds.passed(Number(data['pass']) || 0);
+    if (name === 'MIGRATION_PASS')
+      return [...this.#countPass(), ...this.#rounds.passed(Number(data['pass']) || 0)];
+    if (name === 'STOP' || name === 'RESUME') this.#passesInPause = name === 'STOP' ? 0 : null;
     if (name === 'SUSPEND') this.#switchover.suspended();
     if (name === 'STOP') return this.#readRunState();
     if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.resumed()];
@@ -204,6 +208,18 @@ export class StreamSource {
     const isPolled = this.#switchover.isPausedByOperator && !this.#rounds.hasQemuPaused;
     const poll = isPolled || this.#isRunStateStale ? this.#readRunState() : [];
     return [NEXT_SAMPLE, execute('sample', 'query-migrate'), ...poll];
+  }
+
+  /**
+   * QEMU makes one last pass after a pause of its own, so a second proves the pause to be another's.
+   * A query may come too late to tell, because the migration of a paused VM can finish at once.
+   */
+  #countPass(): Effects {
+    if (this.#passesInPause === null) return [];
+    this.#passesInPause += 1;
+    const { phase, isPausedByOperator } = this.#switchover;
+    const isNews = this.#passesInPause === 2 && phase === 'copying' && !isPausedByOperator;
+    return isNews ? this.#switchover.observe('paused') : [];
   }
 
   #readRunState(): Effects {

@@ -183,3 +183,15 @@ test('a stream that is to be staged later starts over for compression, but not f
     );
   assert.deepEqual([after(true), after(false)], [null, 'the link compresses']);
 });
+
+test("a pause that two passes follow is the operator's, even if QEMU finishes before it is read", () => {
+  const isOperators = (...names: string[]): boolean => {
+    const bench = opened();
+    for (const name of names) bench.send({ type: 'event', event: { name, data: {} } });
+    return bench.pending.includes('note own');
+  };
+  const PASS = 'MIGRATION_PASS';
+  assert.equal(isOperators('STOP', PASS, PASS), true);
+  assert.equal(isOperators(PASS, 'STOP', PASS), false);
+  assert.equal(isOperators('STOP', PASS, 'RESUME', PASS, 'STOP', PASS), false);
+});
