@@ -66,12 +66,13 @@ export class HostTable implements HostReader {
     return this.#waiting.size === 0;
   }
 
-  cluster(nowUs: number): Cluster {
+  /** A host whose last report came before `sinceUs` counts as silent. */
+  cluster(nowUs: number, sinceUs: number = nowUs - AGE_MAX_US): Cluster {
     const hosts = [this.#parts.own(nowUs)];
     const silent: string[] = [];
     for (const peer of this.#parts.peers()) {
       const said = this.#said.get(peer);
-      if (said === undefined || nowUs - said.atUs > AGE_MAX_US) silent.push(peer);
+      if (said === undefined || said.atUs < sinceUs) silent.push(peer);
       else hosts.push(said.facts);
     }
     const byName = hosts.sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -301,13 +301,16 @@ class PlacementActor {
     const isReady = ({ untilUs }: Waiting): boolean => this.#hosts.isComplete() || untilUs <= nowUs;
     const ready = this.#waiting.filter(isReady);
     this.#waiting = this.#waiting.filter((each) => !isReady(each));
-    for (const { question } of ready) this.#answer(question, context);
+    for (const waiting of ready) this.#answer(waiting, context);
   }
 
-  #answer(question: Question, context: Context): void {
+  #answer({ question, untilUs }: Waiting, context: Context): void {
     const nowUs = context.nowUs();
+    // A report from before the question may lack a VM, which an evacuation would leave in silence.
+    const askedUs = untilUs - ANSWER_WITHIN_US;
+    if (question.type === 'propose')
+      return this.#plan(question, this.#hosts.cluster(nowUs, askedUs), context);
     const cluster = this.#hosts.cluster(nowUs);
-    if (question.type === 'propose') return this.#plan(question, cluster, context);
     if (question.type === 'survey') return context.effect(() => question.done(succeeded(cluster)));
     const { planId, operator, done } = question;
     this.#store(this.#plans.run(planId, operator, cluster, nowUs), done, context);
