@@ -1,4 +1,5 @@
 /** Inspects disk image files and block devices on this host. */
+
 import { createHash } from 'node:crypto';
 import {
   closeSync,
@@ -16,6 +17,7 @@ import {
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { inspectFile } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
+import { nullUnlessFailed } from './failed-reads.ts';
 
 const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
@@ -42,7 +44,8 @@ const NETWORK_FILE_SYSTEMS = {
  * nor a block device.
  */
 export function inspectImage(file: string): FoundImage | null {
-  if (identityOf(file) === null) return null;
+  // A target that counts as missing is created and emptied.
+  if (identify(file, nullUnlessFailed) === null) return null;
   const { blocks, mtimeMs } = statSync(file);
   const known = {
     isDevice: isDevice(file),
@@ -78,13 +81,17 @@ function readQcow2Header(fd: number): FoundImage['qcow2'] {
  * inode.
  */
 export function identityOf(path: string): string | null {
+  return identify(path, () => null);
+}
+
+function identify(path: string, onError: (error: unknown) => null): string | null {
   if (!path.startsWith('/')) return null;
   try {
     const stat = statSync(path, { bigint: true });
     if (stat.isBlockDevice()) return `device ${stat.rdev}`;
     return stat.isFile() ? `${stat.ino} ${stat.birthtimeNs || realpathSync(path)}` : null;
-  } catch {
-    return null;
+  } catch (error) {
+    return onError(error);
   }
 }
 

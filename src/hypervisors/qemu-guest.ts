@@ -87,7 +87,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       if ('qmpPath' in options) {
         const found = running(dataDir, options.qmpPath);
         await awaitStarted(found.process);
-        refuseStaleProcess(dataDir, found.process.pid);
+        refuseStaleProcess(dataDir, name, found.process.pid);
         const guest = await manage({ ...declared, ...found, qemu: host.qemu ?? DEFAULT_QEMU });
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
@@ -110,7 +110,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
       const guest = await manage({ ...declared, args, monitors, qemu, ...started });
-      refuseStaleProcess(dataDir, started.process.pid);
+      refuseStaleProcess(dataDir, name, started.process.pid);
       return guest;
     } catch (error) {
       await killAll(runDirectory);

@@ -3,7 +3,6 @@
  */
 
 import { QemuHypervisor } from '../../../src/hypervisors/qemu/incoming/hypervisor.ts';
-import { ifPresent } from '../../../src/hypervisors/record-file.ts';
 import type {
   Guest,
   GuestReference,
@@ -67,8 +66,7 @@ class SimLauncher implements QemuLauncher {
     return runs.map((run) => {
       const qemu = guests.living.find((each) => runRecordsOf(each).directory === run.directory);
       return {
-        socketPath: ifPresent(run.guest())?.qmpPath ?? null,
-        isProtected: run.mayBelongToVm(() => qemu !== undefined),
+        ...run.describe(qemu?.reference.socketPath ?? null),
         destroy: (done) => {
           qemu?.kill();
           storageOf(guests.host).records.removeBelow(run.directory);

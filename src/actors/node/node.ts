@@ -328,10 +328,12 @@ export class NodeState {
     }
     const { epoch, fence } = silent;
     if (guest !== null) this.#guests.manage(guest, epoch, context);
-    if (fence !== null) return this.#settleFence({ record: fence, guest }, context);
-    if (guest !== null) return this.#ownership.confirm(guest, context);
-    this.#options.ends?.add(name, epoch, 'hostDown');
-    this.#guests.ended(name, epoch, context);
+    else {
+      this.#options.ends?.add(name, epoch, 'hostDown');
+      this.#guests.ended(name, epoch, context);
+    }
+    if (fence !== null) this.#settleFence({ record: fence, guest }, context);
+    else if (guest !== null) this.#ownership.confirm(guest, context);
   }
 
   /**

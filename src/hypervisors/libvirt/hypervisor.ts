@@ -61,8 +61,11 @@ export class LibvirtHypervisor implements Hypervisor {
     // The note may tell of a migration that has to be completed or undone.
     const problem = this.#host.notes.problemWith(reference.name);
     if (problem) return this.#host.later(() => done(failed(problem)));
-    // Writing the note tells the hook of the shared disks, which an older agent has not done.
-    if (domain.note.sharedDisks?.length) attempt(() => domain.changeNote({}));
+    // Writing the note tells the hook of the shared disks, which an older agent has not done. It also
+    // replaces a damaged one that the operator has deleted.
+    const { sharedDisks = [], pid } = domain.note;
+    if (sharedDisks.length > 0 || pid === undefined)
+      attempt(() => domain.changeNote({ pid: pid ?? reference.pid }));
     this.#host.later(() => done(succeeded(new DomainGuest(domain))));
   }
 
@@ -90,6 +93,9 @@ export class LibvirtHypervisor implements Hypervisor {
       }
       const xml = parseXml(yield* call<string>((done) => libvirt.xml(id, 0, done)));
       yield* restrictRestoredRam(host.ram, libvirt, { id, pid: qemu.pid, live: xml });
+      // Damaged content is usual after a power loss, but a failed read may hide an intact note.
+      const problem = host.notes.problemWith(name);
+      if (problem?.errno) throw problem;
       // A note of this very QEMU tells of a migration that must still be completed or undone.
       if (host.notes.read(name)?.pid !== qemu.pid) {
         yield* endJob(host, name, null);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { SavedSettings } from '../../ports/qemu/guest.ts';
+import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -90,15 +91,20 @@ export class RunRecords {
     this.#files.write(this.#path(PROTECTED), '');
   }
 
-  /** `isInUse` tells whether a QEMU that was started from this directory is alive. */
-  mayBelongToVm(isInUse: () => boolean): boolean {
+  /**
+   * What decides whether the directory is an orphan's. `liveSocket` is the QMP socket of a living
+   * QEMU that was started from it, which identifies that QEMU also without a record.
+   */
+  describe(liveSocket: string | null): Omit<RunDirectory, 'destroy'> {
     const read = this.guest();
-    // A failed read may succeed next time. Damaged content is usual after a power loss.
-    if (read.type === 'unreadable') return read.error.errno !== null || isInUse();
+    const socketPath = ifPresent(read)?.qmpPath ?? liveSocket;
     const isMarked = [PROTECTED, RELEASED].some(
       (name) => this.#read(name, String).type !== 'absent',
     );
-    return isMarked && isInUse();
+    // An adopted QEMU has its socket elsewhere, and a failed read of its record may succeed later.
+    // Damaged content is usual after a power loss.
+    const mayBeAdopted = read.type === 'unreadable' && read.error.errno !== null;
+    return { socketPath, isProtected: liveSocket === null ? mayBeAdopted : isMarked };
   }
 
   /** Older releases wrote no such record, and resumed every VM. */

@@ -1,6 +1,8 @@
 /** Finds a running QEMU by an argument on its command line, or by the socket that it listens on. */
+
 import { readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
+import { nullUnlessFailed } from '../failed-reads.ts';
 
 /** A process's command-line arguments; empty if the process is gone. */
 export function commandLine(pid: number): readonly string[] {
@@ -18,8 +20,8 @@ export function folderOf(pid: number): string {
 }
 
 /** The processes that have exactly this argument on their command line. */
-export function processesWith(arg: string): readonly number[] {
-  return allPids().filter((pid) => commandLine(pid).includes(arg));
+export function processesWith(arg: string, read: typeof textOf = textOf): readonly number[] {
+  return allPids().filter((pid) => read(`/proc/${pid}/cmdline`).split('\0').includes(arg));
 }
 
 /**
@@ -92,6 +94,15 @@ export function textOf(path: string): string {
     return readFileSync(path, 'utf8');
   } catch {
     return '';
+  }
+}
+
+/** Like {@link textOf}, for a caller that takes an empty string to mean that a process is gone. */
+export function certainTextOf(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch (error) {
+    return nullUnlessFailed(error) ?? '';
   }
 }
 

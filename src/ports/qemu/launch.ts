@@ -36,8 +36,8 @@ export interface QemuLauncher {
 
 export interface RunDirectory {
   /**
-   * The path of the QEMU's QMP socket, by which the VM's record identifies it. Null if the QEMU
-   * never became a managed VM, or was released.
+   * The path of the QEMU's QMP socket, by which the VM's record identifies it. Null if there is
+   * neither a readable record nor a process.
    */
   readonly socketPath: string | null;
   /**

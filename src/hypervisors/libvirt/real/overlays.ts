@@ -7,6 +7,7 @@ import { open, readdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
 import { staleDomain } from '../../../protocols/vms/domains/boot.ts';
+import { nullUnlessFailed } from '../../failed-reads.ts';
 import type { OverlaySearch } from '../local-libvirt.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
@@ -95,22 +96,27 @@ async function overlaysOn(
   list: typeof listImages,
 ): Promise<readonly DomainOverlay[]> {
   const overlays: DomainOverlay[] = [];
-  const base = await stat(disk).catch(() => null);
+  const base = await stat(disk).catch(nullUnlessFailed);
   if (!base?.isFile()) return overlays;
   for (const [file, backing] of await list(dirname(disk))) {
     if (backing !== resolve(disk)) continue;
-    const top = await stat(file).catch(() => null);
+    const top = await stat(file).catch(nullUnlessFailed);
     if (top && top.mtimeMs >= base.mtimeMs - SLACK_MS)
       overlays.push({ file, modifiedMs: top.mtimeMs });
   }
   return overlays;
 }
 
+/** Another NFS client may just have deleted the file. One that stays unreadable may be an overlay. */
+function readAgain(file: string): ReturnType<typeof backingFileOf> {
+  return backingFileOf(file).catch((error) => nullUnlessFailed(error, file));
+}
+
 async function listImages(directory: string): Promise<Listing> {
   const images = new Map<string, string>();
   for (const entry of await readdir(directory, { withFileTypes: true })) {
     const file = join(directory, entry.name);
-    const backing = entry.isFile() && (await backingFileOf(file).catch(() => null));
+    const backing = entry.isFile() && (await backingFileOf(file).catch(() => readAgain(file)));
     if (backing) images.set(file, backing);
   }
   return images;

@@ -1,5 +1,6 @@
 /** Finds the running domains in libvirt's run directory, which works while its daemon cannot answer. */
-import { readFile, stat } from 'node:fs/promises';
+
+import { readdir, readFile, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ActiveDomain } from '../../../ports/domains.ts';
@@ -9,9 +10,10 @@ import { placeInPool, withVolumePlaces } from '../../../protocols/libvirt/disks/
 import { escapeXml, find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import type { WrittenDisk } from '../../../protocols/vmm/disks/written-disks.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
+import { nullUnlessFailed } from '../../failed-reads.ts';
 import { readPools } from '../../libvirt-pools.ts';
 import { readStartTicks } from '../../process-fence.ts';
-import { textOf } from '../../vmm/find-process.ts';
+import { certainTextOf } from '../../vmm/find-process.ts';
 import { rootOf } from './installation.ts';
 
 /** If some storage hangs, disks are compared by their paths alone. */
@@ -23,17 +25,17 @@ let looking: Promise<unknown> | null = null;
 /** A pid file outlives a QEMU that died while libvirtd was down, and its pid may be reused. */
 export function findQemu(socket: string, name: string, uuid?: string): ProcessId | null {
   // libvirt escapes the name of this file as if it were XML.
-  const pid = Number(textOf(join(stateDirectory(socket), `${escapeXml(name)}.pid`)));
-  const startTicks = pid > 0 ? readStartTicks(pid) : null;
-  if (startTicks === null) return null;
-  const args = textOf(`/proc/${pid}/cmdline`);
+  const pid = Number(certainTextOf(join(stateDirectory(socket), `${escapeXml(name)}.pid`)));
+  if (!(pid > 0)) return null;
+  const args = certainTextOf(`/proc/${pid}/cmdline`);
   if (!args.includes(`guest=${name.replaceAll(',', ',,')},`)) return null;
   const isMeant =
     uuid === undefined ||
     args.includes(`\0-uuid\0${uuid}\0`) ||
     // With <hwuuid>, QEMU is given another UUID than the domain's.
-    textOf(join(stateDirectory(socket), `${name}.xml`)).includes(`<uuid>${uuid}</uuid>`);
-  return isMeant ? { pid, startTicks } : null;
+    certainTextOf(join(stateDirectory(socket), `${name}.xml`)).includes(`<uuid>${uuid}</uuid>`);
+  const startTicks = isMeant ? readStartTicks(pid) : null;
+  return startTicks === null ? null : { pid, startTicks };
 }
 
 /** Implements `LocalLibvirt.activeDomains`. */
@@ -58,10 +60,11 @@ async function readDomains(socket: string): Promise<readonly ActiveDomain[]> {
   const directory = stateDirectory(socket);
   const pools = readPools(HOST_FILES, rootOf(socket));
   const domains: ActiveDomain[] = [];
-  for (const file of HOST_FILES.names(directory).filter((name) => name.endsWith('.xml'))) {
+  const files = (await readdir(directory).catch(nullUnlessFailed)) ?? [];
+  for (const file of files.filter((name) => name.endsWith('.xml'))) {
     const status = await readFile(join(directory, file), 'utf8')
       .then(parseXml)
-      .catch(() => null);
+      .catch(nullUnlessFailed);
     const domain = status && find(status, 'domain');
     if (!domain) continue;
     const [name = '', uuid = ''] = [textAt(domain, 'name'), textAt(domain, 'uuid')];

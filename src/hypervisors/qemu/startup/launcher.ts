@@ -11,14 +11,13 @@ import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { lacksMemory } from '../../free-memory.ts';
 import { isAlive } from '../../process-fence.ts';
-import { ifPresent } from '../../record-file.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { QemuRecords } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
-import { isInUse, killAll } from './managed.ts';
+import { killAll, liveSocketOf } from './managed.ts';
 import { RealSlot } from './slot.ts';
 
 export class RealLauncher implements QemuLauncher {
@@ -80,8 +79,7 @@ export class RealLauncher implements QemuLauncher {
   runDirectories(): readonly RunDirectory[] {
     const runs = QemuRecords.in(this.#host.dataDir).runs();
     return runs.map((run) => ({
-      socketPath: ifPresent(run.guest())?.qmpPath ?? null,
-      isProtected: run.mayBelongToVm(() => isInUse(run.directory)),
+      ...run.describe(liveSocketOf(run.directory)),
       destroy: (done) =>
         complete(async () => {
           const killed = await killAll(run.directory);

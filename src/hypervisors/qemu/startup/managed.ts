@@ -3,12 +3,13 @@
  * given VM's run directory.
  */
 
+import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { promised } from '../../../util/promised.ts';
 import { kill, type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
 import { longPath } from '../../short-path.ts';
-import { processesWith } from '../../vmm/find-process.ts';
+import { certainTextOf, processesWith } from '../../vmm/find-process.ts';
 import { endedBy, openQmp, qmpArgument } from '../../vmm/launch.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
@@ -63,17 +64,21 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
   return guest;
 }
 
-export function isInUse(runDirectory: string): boolean {
-  return processesOf(runDirectory).length > 0;
+/** The QMP socket of the QEMU that was started for this run directory, if that QEMU is alive. */
+export function liveSocketOf(runDirectory: string): string | null {
+  const name = namesOf(runDirectory).find(
+    (each) => processesWith(qmpArgument(each), certainTextOf).length > 0,
+  );
+  return name === undefined ? null : join(name, 'qmp');
 }
 
-/**
- * The PIDs of the QEMUs started for this run directory. A long directory path is normally used
- * through a short symlink, but an older release used the long path, so both are searched for.
- */
 function processesOf(runDirectory: string): readonly number[] {
-  const names = new Set([runDirectory, longPath(runDirectory)]);
-  return [...names].flatMap((name) => processesWith(qmpArgument(name)));
+  return namesOf(runDirectory).flatMap((name) => processesWith(qmpArgument(name)));
+}
+
+/** A long path is normally used through a short symlink, but an older release used it as it is. */
+function namesOf(runDirectory: string): readonly string[] {
+  return [...new Set([runDirectory, longPath(runDirectory)])];
 }
 
 /** Kills every process started for this run directory, and returns their number. */

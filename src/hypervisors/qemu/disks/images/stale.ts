@@ -28,8 +28,8 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
  * Throws if a running QEMU has an out-of-date disk image open. This also covers files that no
  * argument names, such as backing files.
  */
-export function refuseStaleProcess(dataDir: string, pid: number): void {
-  refuseStale(new ImageRecords(dataDir), filesOpenIn(pid) ?? []);
+export function refuseStaleProcess(dataDir: string, vm: string, pid: number): void {
+  refuseStale(new ImageRecords(dataDir).checked(vm), filesOpenIn(pid) ?? []);
 }
 
 /**
