@@ -30,6 +30,7 @@ const SHARES = {
   voterChanges: 35,
   engineChanges: 25,
   failingRecords: 20,
+  damagedRecords: 25,
   qemuFaults: 30,
   sabotage: 65,
   holds: 25,

@@ -5,18 +5,16 @@
 import { RestartNeeded } from '../../../src/actors/consensus/cluster-errors.ts';
 import type { Site } from '../../operations/site/site.ts';
 
-export function watchExits({ journal, world, agents, copies }: Site): void {
+export function watchExits({ journal, world, agents, copies, machines }: Site): void {
   const leaving = new Set<string>();
-  const replaced = new Set<string>();
   journal.on('asked', (_, { call: { command } }) => {
     if (command.type !== 'group') return;
     const { change } = command;
     if (change.type === 'remove' || change.type === 'replace') leaving.add(change.host);
   });
-  journal.on('directoryReplaced', (host) => replaced.add(host.name));
   journal.on('agentExited', (host, { error, hadStarted }) => {
     if (error instanceof RestartNeeded) return;
-    if (!hadStarted || agents.hurt.has(host) || replaced.has(host.name)) return;
+    if (!hadStarted || agents.hurt.has(host) || machines[host.index]?.hasLostRecords) return;
     if (!leaving.has(host.name)) return world.violate('exits', `${host.name}: ${error.message}`);
     const left = copies.on(host).find(({ process }) => process.runs && !process.isFrozen);
     if (left === undefined) return;

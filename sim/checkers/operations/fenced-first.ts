@@ -1,7 +1,7 @@
 /**
- * Checks that a host takes over a VM by fencing only if a fencing command succeeded after the VM
- * last ran on the dead host. That must be its own command, unless its own has failed. A command may
- * run only against a host that has been unreachable for `fencing.afterMs`.
+ * Checks that a host asks to take over a VM by fencing only if a fencing command succeeded after the
+ * VM last ran on the dead host. That must be its own command, unless its own has failed under Raft.
+ * A command may run only with a leader, against a host that has been unreachable for `fencing.afterMs`.
  */
 import { FENCING } from '../../operations/site/fencing-device.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
@@ -17,7 +17,6 @@ export function watchFencing({ journal, world, agents }: Site): void {
   const downSinceUs = new Map<string, number>();
   const fencedUs = new Map<string, number>();
   const failed = new Set<string>();
-  const judged = new Set<string>();
   journal.on('agentStarted', (host) => {
     for (const { name } of world.hosts) upSinceUs.delete(`${host.name} ${name}`);
   });
@@ -31,25 +30,33 @@ export function watchFencing({ journal, world, agents }: Site): void {
   });
   journal.on('fencing', (host, { target, stage }) => {
     const pair = `${host.name} ${target.name}`;
+    const group = agents.node(host)?.ownership.group();
     if (stage === 'succeeded') fencedUs.set(pair, world.nowUs);
-    if (stage === 'failed') failed.add(pair);
+    if (stage === 'failed' && group?.consensus?.engine === 'raft') failed.add(pair);
     if (stage !== 'begun') return;
+    if (group?.leader === null)
+      world.violate(
+        'fenced-first',
+        `${host.name} fences ${target.name}, and may itself be cut off`,
+      );
     const isLinked = agents.node(host)?.view.links.has(target.name) === true;
     if (host !== target && !isLinked && world.nowUs - (downSinceUs.get(pair) ?? 0) >= WAITED_US)
       return;
     world.violate('fenced-first', `${host.name} fences ${target.name}, which it has just heard`);
   });
-  journal.on('entry', (_, { vm, now }) => {
-    if (now?.by.type !== 'claimed' || now.by.operator !== 'fencing') return;
-    if (judged.has(`${vm} ${now.epoch}`)) return;
-    judged.add(`${vm} ${now.epoch}`);
-    const { from } = now.by;
+  journal.on('proposed', (claimant, { command }) => {
+    if (command.type !== 'claim' || command.operator !== 'fencing') return;
+    const { vm, epoch } = command;
+    const entry = agents.node(claimant)?.ownership.get(vm);
+    // A claim is conditional on its epoch, so one that was overtaken takes nothing.
+    if (entry?.epoch !== epoch) return;
+    const from = entry.owner;
     const lastRun = agents.log.starts.findLast((start) => start.vm === vm && start.host === from);
     const hasFenced = (host: string): boolean =>
       (fencedUs.get(`${host} ${from}`) ?? -1) >= (lastRun?.atUs ?? 0);
-    if (hasFenced(now.owner)) return;
-    if (failed.has(`${now.owner} ${from}`) && world.hosts.some(({ name }) => hasFenced(name)))
+    if (hasFenced(claimant.name)) return;
+    if (failed.has(`${claimant.name} ${from}`) && world.hosts.some(({ name }) => hasFenced(name)))
       return;
-    world.violate('fenced-first', `${now.owner} claimed ${vm} without having fenced ${from}`);
+    world.violate('fenced-first', `${claimant.name} claimed ${vm} without having fenced ${from}`);
   });
 }

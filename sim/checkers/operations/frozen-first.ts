@@ -7,11 +7,7 @@ import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Site } from '../../operations/site/site.ts';
 
 export function watchFreezes({ journal, world, copies }: Site): void {
-  const mayPostcopy = new Set<string>();
   const judged = new Set<string>();
-  journal.on('asked', (_, { call: { command } }) => {
-    if (command.type === 'migrate' && command.options.allowPostcopy) mayPostcopy.add(command.vm);
-  });
   journal.on('entry', (_, { vm, now }) => {
     if (now?.by.type !== 'migrated' || judged.has(now.by.migrationId)) return;
     const { migrationId, from } = now.by;
@@ -19,9 +15,13 @@ export function watchFreezes({ journal, world, copies }: Site): void {
     const isLoose = copies
       .of(vm)
       .some(
-        ({ process }) => process instanceof SimQemu && process.host === from && !process.isFrozen,
+        ({ process }) =>
+          process instanceof SimQemu &&
+          process.host === from &&
+          !process.isFrozen &&
+          !process.settings.has('postcopy-ram'),
       );
-    if (!isLoose || mayPostcopy.has(vm)) return;
+    if (!isLoose) return;
     world.violate('frozen-first', `${now.owner} owns ${vm}, whose QEMU on ${from} is not frozen`);
   });
 }

@@ -6,7 +6,7 @@
  * - A claim resumes the frozen copy of a diskless VM, and no host has learned that the VM ran at
  *   its destination.
  * - A VM boots without a snapshot's overlay, because it died before its agent could record the
- *   overlay in the log.
+ *   overlay in the log. `images.ts` bounds that time.
  * - An operator pauses a VM after its migration has begun to pause it.
  */
 import { storageOf } from '../../hypervisor/disk/storage.ts';

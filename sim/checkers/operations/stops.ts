@@ -9,7 +9,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
 ]);
 
 export function watchStops(site: Site): void {
-  const { journal, world, vms } = site;
+  const { journal, world } = site;
   const stopped = new Set<string>();
   /** By VM, the starts that have not succeeded. One whose answer was lost may still take effect. */
   const openStarts = new Map<string, number>();
@@ -25,9 +25,11 @@ export function watchStops(site: Site): void {
     if (command.type === 'start' && (outcome.ok || REFUSALS.has(outcome.error.code)))
       count(command.vm, -1);
     if (command.type !== 'stop' || !outcome.ok || openStarts.get(command.vm)) return;
-    // The journal does not hear of `virsh start`.
-    const isDomain = vms.some(({ name, domain }) => name === command.vm && domain !== undefined);
-    if (!isDomain && (lastBootUs.get(command.vm) ?? 0) < beganUs) stopped.add(command.vm);
+    if ((lastBootUs.get(command.vm) ?? 0) < beganUs) stopped.add(command.vm);
+  });
+  journal.on('virshStart', (_, { vm, stage }) => {
+    count(vm, stage === 'begun' ? 1 : -1);
+    stopped.delete(vm);
   });
   journal.on('booting', (host, { vm }) => {
     lastBootUs.set(vm, world.nowUs);

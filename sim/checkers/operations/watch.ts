@@ -5,6 +5,7 @@
 
 import type { Site } from '../../operations/site/site.ts';
 import type { HeldCopies } from '../held-copies.ts';
+import { watchLogRules } from '../log-rules/watch.ts';
 import { OneRunner } from '../one-runner.ts';
 import { watchAnswers } from './answers.ts';
 import { Custody } from './custody.ts';
@@ -16,6 +17,8 @@ import { watchFencingEnds } from './fencing-ends.ts';
 import { watchFreezes } from './frozen-first.ts';
 import { HealthyVms } from './healthy-vms.ts';
 import { watchHolds } from './holds.ts';
+import { watchHostRules } from './host-rules.ts';
+import { watchImageRecords, watchImageReports } from './images.ts';
 import { LastWrite } from './last-write.ts';
 import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
@@ -41,7 +44,11 @@ export function watchSite(site: Site): SiteChecks {
     watchFencing,
     watchFencingEnds,
     watchFreezes,
+    watchHostRules,
+    watchImageRecords,
+    watchImageReports,
     watchLibvirtd,
+    watchLogRules,
     watchPlans,
     watchShutdowns,
     watchStates,

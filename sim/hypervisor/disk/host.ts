@@ -33,6 +33,7 @@ export function simDiskHost(guests: HostGuests): DiskHost {
     openWriter: (target, digestKey, done) =>
       guests.answer(done, () => {
         checkUnused(guests, target);
+        checkMarked(guests, target);
         return attempt(() => new SimDiskWriter(guests, imageOf(target, storage), digestKey));
       }),
     sendCue: (lane, done) => sendSurvey(lane, new Uint8Array(0), done),
@@ -61,6 +62,15 @@ function checkUnused({ host, world }: HostGuests, { file, hasMedium }: Target): 
       `a disk is copied onto ${file} of ${host.name}, where ${vm} has its data`,
     );
   }
+}
+
+function checkMarked({ host }: HostGuests, { file, holds }: Target): void {
+  if (holds === 'medium' || storageOf(host).find(file) === null) return;
+  if (imageRecordsOf(host).about([file])[0]?.state === 'arriving') return;
+  host.world.violate(
+    'host/marks-images',
+    `${host.name} writes to ${file} without marking it incomplete`,
+  );
 }
 
 function imageOf({ disk, file, holds, base }: Target, storage: HostStorage): SimImage {

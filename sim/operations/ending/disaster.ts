@@ -2,14 +2,17 @@
  * The last part of some runs: a quorum of the voters is permanently lost, perhaps with commits that no
  * survivor has seen. The operator recovers the cluster, claims the VMs and takes the hosts back.
  */
+
 import type { RecoveryReport } from '../../../src/ports/recovery.ts';
 import { claimHost } from '../../../src/protocols/recovery/claim-host.ts';
+import { recoveryOf } from '../../../src/protocols/recovery/record.ts';
 import type { SimHost } from '../../world/host.ts';
 import { commits, hostAfter, printed } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { replaceDirectory } from '../site/data-directory.ts';
+import { changeGroup } from '../tasks/cluster.ts';
 import { nameCurrentDisk } from '../tasks/disks.ts';
 import { migrate } from '../tasks/migrations.ts';
 import { demand, holds } from './demand.ts';
@@ -32,6 +35,11 @@ export function* loseQuorum(op: Operator): Script {
   const report = yield* recover(op, survivors);
   const [first] = survivors as [SimHost];
   for (const host of survivors) yield* demand(op, 'recovery', 60, () => commitsFor(op, host));
+  const log = site.agents.node(first)?.log.machine;
+  world.sometimes(
+    'a cluster was recovered twice',
+    log !== undefined && recoveryOf(log).formerIdentities.length > 1,
+  );
   for (const dead of lost) if (op.chance(70)) yield* claimAll(op, first, dead);
   for (const unlock of unlocks) unlock();
   for (const host of lost) site.machine(host).hurry();
@@ -43,6 +51,19 @@ export function* loseQuorum(op: Operator): Script {
   for (const { vm, needsConfirmation } of report.vms) {
     if (needsConfirmation) yield* confirm(op, first, vm);
   }
+}
+
+/** The hosts that have rejoined get their votes back, and the next disaster follows. */
+export function* loseQuorumAgain(op: Operator): Script {
+  const at = op.pick(op.agents) as SimHost;
+  if (op.status(at)?.consensus?.engine !== 'raft') return;
+  for (const { host } of op.members(at).filter(({ vote }) => vote === 'no')) {
+    yield* demand(op, 'recovery', 40, function* () {
+      return printed(yield* changeGroup(op, at, { type: 'add', host })) || null;
+    });
+  }
+  yield* op.sleep(2);
+  yield* loseQuorum(op);
 }
 
 /** A VM that was undefined by mistake comes back from a backup. */

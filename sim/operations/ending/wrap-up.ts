@@ -16,7 +16,7 @@ import { reconnect } from '../tasks/outages.ts';
 import { bringUp } from '../tasks/recovery.ts';
 import { needsRepair, repair } from '../tasks/repair.ts';
 import { demand, holds } from './demand.ts';
-import { loseQuorum, restoreVm } from './disaster.ts';
+import { loseQuorum, loseQuorumAgain, restoreVm } from './disaster.ts';
 import { drill } from './drills.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { mishap } from './mishaps.ts';
@@ -83,7 +83,9 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     30,
     holds(op, () => custody.unattended()),
   );
-  for (const story of site.features.has('disaster') ? [loseQuorum, restoreVm] : []) {
+  for (const story of site.features.has('disaster')
+    ? [loseQuorum, op.chance(50) ? loseQuorumAgain : restoreVm]
+    : []) {
     for (const machine of site.machines) machine.hurry();
     yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
     yield* demand(op, 'way-out', 60, () => startAll(op, custody));
@@ -97,9 +99,9 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
 function* repairCluster(op: Operator): Script<string | null> {
   const { machines, world } = op.site;
   const isLed = (host: SimHost): boolean => (op.status(host)?.leader ?? null) !== null;
-  const at = op.pick(
-    op.agents.filter((host) => isLed(host) && !machines[host.index]?.hasLostRecords),
-  );
+  const led = op.agents.filter(isLed);
+  // Reinstalled hosts may have replaced all the others.
+  const at = op.pick(led.filter((host) => !machines[host.index]?.hasLostRecords)) ?? op.pick(led);
   if (at === undefined || !(yield* commits(op, at))) return `nothing is committed: ${problems(op)}`;
   for (const host of world.hosts) {
     const obstacle = needsRepair(op, at, host) ? yield* repair(op, at, host) : null;

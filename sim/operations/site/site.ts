@@ -54,6 +54,8 @@ export class Site {
   readonly backups: Map<SimHost, Backup> = new Map();
   /** Hosts whose next write of an agent record will fail. */
   readonly failingRecords: Set<SimHost> = new Set();
+  /** Hosts with a driver's record that a fault has made unreadable. */
+  readonly damaged: Set<SimHost> = new Set();
   /** Hosts whose next VM fails to boot. */
   readonly failingBoots: Set<SimHost> = new Set();
   /** True while no faults are injected: before and after the fault phase. */
@@ -130,6 +132,14 @@ export class Site {
   #started(host: SimHost, node: SpawnedNode): void {
     node.view.events$.subscribe((event) => this.journal.note('event', host, { event }));
     node.ownership.onChange((vm, now) => this.journal.note('entry', host, { vm, now }));
+    const propose = node.ownership.propose.bind(node.ownership);
+    node.ownership.propose = (command, timeoutMs, done) => {
+      this.journal.note('proposed', host, { command });
+      propose(command, timeoutMs, (outcome) => {
+        this.journal.note('decided', host, { command });
+        done(outcome);
+      });
+    };
     this.journal.note('agentStarted', host, { node });
   }
 

@@ -21,6 +21,7 @@ import {
 } from './outages.ts';
 import { anyPlan } from './plans.ts';
 import { rebootAllInOrder, rebootInOrder } from './reboots.ts';
+import { damageRecord } from './records.ts';
 import { repairAnyHost } from './repair.ts';
 import { restartWithVirsh, useVirsh } from './virsh.ts';
 import { crash, patrol, redefine, restart, startTwice } from './vms.ts';
@@ -57,6 +58,7 @@ const TASKS: Readonly<Record<string, Task>> = {
     weight: 2,
     run: (op, { name }) => loseDirectory(op, name),
   },
+  damageRecord: { needs: 'damagedRecords', weight: 12, run: damageRecord },
   reinstallVoters: { needs: 'secondBootstrap', weight: 2, run: reinstallVoters },
   changeVoters: { needs: 'voterChanges', weight: 5, run: changeVoters },
   leaveTogether: { needs: 'voterChanges', weight: 1, run: leaveTogether },

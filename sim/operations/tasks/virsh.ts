@@ -41,7 +41,11 @@ export function virshStart(
     if (!isOver) done();
     isOver = true;
   };
-  daemon.start(domain, end);
+  site.journal.note('virshStart', host, { vm: vm.name, stage: 'begun' });
+  daemon.start(domain, (started) => {
+    site.journal.note('virshStart', host, { vm: vm.name, stage: 'answered' });
+    end(started);
+  });
   // A libvirtd that dies never answers.
   site.world.schedule(site.world.nowUs + 1_000_000, 'virsh', host.name, null, () => end());
 }

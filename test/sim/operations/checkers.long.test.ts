@@ -10,6 +10,7 @@ import { commits } from '../../../sim/operations/operator/hints.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
+import { memorySpec } from '../../../sim/operations/site/catalog.ts';
 import type { Copy } from '../../../sim/operations/site/copies.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
@@ -153,6 +154,28 @@ describe('the checkers of scenario operations', () => {
       site.journal.note('fencing', other, { target: owner, stage: 'begun' });
     });
     assert.match(hasty, /^fenced-first: .* which it has just heard/);
+  });
+
+  it('find a boot without a new epoch, and a claim that no operator asked for', () => {
+    for (const at of ['owner', 'other'] as const) {
+      const found = finding((scene) => void scene.site.beginBoot(scene[at], 'db', memorySpec(0)));
+      assert.match(found, /^host\/owner-first: /);
+    }
+    const claimOn = (at: 'owner' | 'other') =>
+      finding((scene) => {
+        const command = { type: 'claim', vm: 'db', epoch: 1, host: '', operator: 'ada' } as const;
+        scene.site.journal.note('proposed', scene[at], { command });
+      });
+    assert.match(claimOn('other'), /^host\/claims-as-told: /);
+    assert.match(claimOn('owner'), /^host\/no-old-copy: /);
+  });
+
+  it('find a host that gives up a running VM', () => {
+    const found = finding(({ site, owner, db }) => {
+      const run = { vm: 'db', host: owner.name, epoch: db.process.epoch };
+      site.agents.node(owner)?.ownership.propose({ type: 'unregister', ...run }, null, () => {});
+    });
+    assert.match(found, /^host\/gone-first: /);
   });
 
   it('find a fencing command that goes on after its host is back', () => {

@@ -1,0 +1,52 @@
+/** The drivers' records become unreadable, and the operator follows "A damaged record" in the manual. */
+import { storageOf } from '../../hypervisor/disk/storage.ts';
+import { runRecordsOf } from '../../hypervisor/qemu/run-directory.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Operator } from '../operator/operator.ts';
+import { perform, type Script } from '../operator/script.ts';
+import type { CatalogVm } from '../site/catalog.ts';
+import type { Site } from '../site/site.ts';
+import { migrate } from './migrations.ts';
+import { bringUp } from './recovery.ts';
+
+/** One record of the VM is struck, often during a migration. The operator first tries a start. */
+export function* damageRecord(op: Operator, entry: CatalogVm): Script {
+  const { site } = op;
+  const vm = entry.name;
+  if (op.chance(40)) perform(site.world, migrate(op, entry), () => {});
+  yield* op.sleep(0, 0.3);
+  const host = op.pick(site.copies.of(vm))?.process.simHost;
+  if (host === undefined || site.damaged.has(host)) return;
+  const { records } = storageOf(host);
+  const path = op.pick([...records.texts.keys()].filter((each) => each.includes(`/${vm}`)));
+  if (path === undefined) return;
+  if (op.chance(50)) records.failing.add(path);
+  else records.texts.set(path, '');
+  site.damaged.add(host);
+  site.world.sometimes(`a record in ${path.split('/')[3]} was damaged`);
+  try {
+    if (op.chance(75)) site.machine(host).stopAgent(op.drawUs(0, 1));
+    yield* op.sleep(1, 4);
+    yield* bringUp(op, vm);
+    yield* op.sleep(0, 6);
+  } finally {
+    repair(site, host, vm, path);
+    site.damaged.delete(host);
+  }
+}
+
+function repair({ copies, libvirt }: Site, host: SimHost, vm: string, path: string): void {
+  const { records } = storageOf(host);
+  records.failing.delete(path);
+  if (records.texts.get(path) !== '') return;
+  const isOfDomain = path.includes('/domains/');
+  for (const copy of copies.on(host)) {
+    const { process } = copy;
+    const mustEnd = isOfDomain
+      ? process.vm === vm && !process.isExecuting
+      : path === `${runRecordsOf(process).directory}/guest.json`;
+    if (mustEnd) copies.kill(copy);
+  }
+  if (isOfDomain) libvirt?.killKeepers(host);
+  if (isOfDomain || path.includes('/disks/')) records.remove(path);
+}

@@ -1,0 +1,64 @@
+/** The checkers of single rules catch a bug that a second guard hides, or that few runs meet. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { calmPlan, simulate } from '../../../sim/index.ts';
+import type { Feature } from '../../../sim/operations/features.ts';
+import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import { RunReports } from '../../../src/actors/node/custody/run-reports.ts';
+import { QemuRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
+import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
+import type { GuestReference } from '../../../src/ports/hypervisor.ts';
+import type { ImageRecord } from '../../../src/ports/vmm/disk-images.ts';
+import { VmHistories } from '../../../src/protocols/ownership/history/histories.ts';
+import { Testimonies } from '../../../src/protocols/ownership/testimonies.ts';
+
+function firstChecker(...features: Feature[]): string {
+  const scenario = operationsScenario({ features });
+  for (let seed = 1; seed <= 10; seed += 1) {
+    const { violation } = simulate(scenario, { seed, hosts: 4, plan: calmPlan });
+    if (violation !== null) return violation.checker;
+  }
+  return 'none';
+}
+
+it('a log that lets the host with the last copy go is found', ({ mock }) => {
+  mock.method(VmHistories.prototype, 'lastCopiesOn', () => []);
+  assert.match(firstChecker('restarts'), /^log\/a-host-with-/);
+});
+
+it('a log that takes one word under PBFT is found, although no host lies', ({ mock }) => {
+  mock.method(Testimonies.prototype, 'refusalOf', () => null);
+  assert.match(firstChecker('restarts', 'pbft'), /^log\/pbft-/);
+});
+
+it('an unreadable record that counts as a dead process is found', ({ mock }) => {
+  mock.method(
+    QemuRecords.prototype,
+    'recover',
+    function (this: QemuRecords, { socketPath }: GuestReference) {
+      return this.find(socketPath);
+    },
+  );
+  assert.match(firstChecker('damagedRecords'), /^(host\/gone-first|one-runner)$/);
+});
+
+it('a snapshot that is reported only at a stop is found', ({ mock }) => {
+  mock.method(RunReports.prototype, 'poll', () => {});
+  assert.equal(firstChecker('sharedDisk', 'monitor'), 'host/reports-images');
+});
+
+for (const state of ['left', 'arriving']) {
+  it(`an image without its mark "${state}" is found, although the log knows the current one`, ({
+    mock,
+  }) => {
+    const { write } = ImageRecords.prototype;
+    mock.method(
+      ImageRecords.prototype,
+      'write',
+      function (this: ImageRecords, record: ImageRecord) {
+        if (record.state !== state) write.call(this, record);
+      },
+    );
+    assert.equal(firstChecker('localDisk', 'migrations'), 'host/marks-images');
+  });
+}
