@@ -46,7 +46,7 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
       assert.equal(await leavesRamOut(lab.host(to)), false);
     }
 
-    // A destination QEMU that is stopped never confirms the device state, so Perform waits.
+    // A destination QEMU that is stopped reads nothing, so Perform waits, perhaps before the pause.
     const stallAtSwitchover = async (): Promise<{ pid: number; migrationId: string }> => {
       const { migrationId } = await lab.client('b').hold(VM, { to: 'a', hold: true }, () => {});
       const pid = a.qemuPid(VM);
@@ -56,7 +56,11 @@ test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-sha
         .client('b')
         .cutover(migrationId, () => {})
         .catch(() => {});
-      await until(async () => (await b.virsh('domstate', VM)) === 'paused', 'the switchover');
+      const isPerforming = async () =>
+        /"status":"(active|device|pre-switchover)"/.test(
+          await qmp(b, { execute: 'query-migrate' }),
+        );
+      await until(isPerforming, 'the switchover');
       assert.equal(await leavesRamOut(b), true);
       return { pid, migrationId };
     };

@@ -156,8 +156,10 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
     await virtInstall(a, 'web', '/srv/vms/web.qcow2');
     await a.sh('dwcp vm adopt --libvirt web --shared-disk /srv/vms');
     const refused = { stderr: /\/srv\/vms is not mounted/ };
-    await assert.rejects(lab.dwcp('a', 'migrate', 'web', '--to', 'b'), refused);
-    await assert.rejects(lab.dwcp('a', 'migrate', 'db', '--to', 'b'), refused);
+    // The source compares the volumes before the destination looks at its mounts.
+    const notShared = { stderr: /on b that path is another volume.*Mount or attach/s };
+    for (const vm of ['web', 'db'])
+      await assert.rejects(lab.dwcp('a', 'migrate', vm, '--to', 'b'), notShared);
 
     await a.shutDown('reboot');
     await a.powerOn();

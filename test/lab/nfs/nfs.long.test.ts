@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { testQemu } from '../../disks/images.ts';
 import { clientOf, settled } from '../../util/cluster.ts';
-import { SWITCH } from '../../util/hosts/switch.ts';
+import { ip, SWITCH } from '../../util/hosts/switch.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 
@@ -51,7 +51,25 @@ before(async () => {
   }
   assert.equal(fs.readdirSync('/proc/fs/nfsd/clients').length, 3);
 });
-after(() => cluster.stop());
+
+/** Ends the host's agent and its VMs. A QEMU that cannot reach the server exits only once it can. */
+async function killProcesses(host: string, first: () => void = () => {}): Promise<void> {
+  const { guests } = await clientOf(cluster, host).status();
+  first();
+  await cluster.crash(host);
+  for (const { pid } of guests) process.kill(pid, 'SIGKILL');
+}
+
+// A client that loses its network while it has the mount waits for ever, and so would this lab.
+after(async () => {
+  ip([`link set ${cluster.host('a').port} up`]);
+  // An agent that a test has killed does not answer.
+  await Promise.allSettled(['a', 'b', 'c'].map((host) => killProcesses(host)));
+  const unmount = 'for try in $(seq 120); do umount -i "$0" 2>/dev/null && break; sleep 1; done';
+  for (const host of ['a', 'b', 'c'])
+    await cluster.host(host).run('sh', '-c', unmount, join(cluster.local, 'nfs'));
+  await cluster.stop();
+});
 
 test('a VM on NFS migrates there and back, and its disk is proven to be the same', async (t) => {
   const firmware = join(cluster.shared, 'guest.rom');
@@ -81,8 +99,7 @@ test('a VM on NFS migrates there and back, and its disk is proven to be the same
 
 test('it fails over from a host that lost its network while it held the lock', async (t) => {
   await settled(cluster);
-  // Its killed QEMU waits for the server, so the host never finishes its power cut.
-  void cluster.host('a').powerOff();
+  await killProcesses('a', () => ip([`link set ${cluster.host('a').port} down`]));
   fs.writeFileSync(join(tmpdir(), 'a-is-off'), '');
   let heirs: readonly string[] = [];
   const hasHeir = async (): Promise<boolean> => {
