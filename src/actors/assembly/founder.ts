@@ -8,7 +8,7 @@ import { resolve } from 'node:path';
 import { z } from 'zod';
 import type { PeerAddress, StartNodeOptions } from '../../api.ts';
 import { HOST_RECORDS } from '../../hypervisors/host-records.ts';
-import { readRecordFile } from '../../hypervisors/record-file.ts';
+import { ifPresent, type RecordRead, readRecordFile } from '../../hypervisors/record-file.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { votersOf } from '../consensus/voters.ts';
@@ -38,7 +38,9 @@ export async function joinInstead(
 
 export function rememberPeers(options: StartNodeOptions, { log, peers }: SpawnedNode): void {
   if (!foundsAlone(options)) return;
-  let kept: string | null = null;
+  const stored = ifPresent(readPeers(options));
+  const isOwn = stored?.hasPeers === true && stored.dataDir === resolve(options.dataDir);
+  let kept = isOwn ? JSON.stringify(stored.peers) : null;
   const keep = (): void => {
     const { hosts } = log.machine;
     if (hosts.list().length < 2) return;
@@ -67,7 +69,7 @@ export function allowNewCluster(host: Host): void {
 export async function formerPeersOf(
   host: Host & Pick<StartNodeOptions, 'id'>,
 ): Promise<readonly PeerAddress[] | null> {
-  const read = readRecordFile(HOST_RECORDS, fileOf(host), (text) => schema.parse(JSON.parse(text)));
+  const read = readPeers(host);
   if (read.type === 'unreadable') return [];
   if (read.type === 'present' && read.value.dataDir === resolve(host.dataDir))
     return read.value.hasPeers ? read.value.peers : null;
@@ -82,6 +84,10 @@ export async function formerPeersOf(
 function foundsAlone(options: StartNodeOptions): boolean {
   const voters = votersOf(options);
   return voters.length === 1 && voters[0] === options.id;
+}
+
+function readPeers(host: Host): RecordRead<z.infer<typeof schema>> {
+  return readRecordFile(HOST_RECORDS, fileOf(host), (text) => schema.parse(JSON.parse(text)));
 }
 
 function write(host: Host, hasPeers: boolean, peers: readonly PeerAddress[]): void {

@@ -82,23 +82,23 @@ export class RestartLoop {
   }
 
   #review(nowUs: number): readonly LoopEffect[] {
+    const dead = this.#known.deadHosts();
     for (const [vm, { end }] of this.#attempts) {
-      if (this.#ownEnd(vm)?.epoch === end.epoch) continue;
+      if (this.#ownEnd(vm, dead)?.epoch === end.epoch) continue;
       this.#attempts.delete(vm);
       this.#obstacles.delete(vm);
     }
     return endedVms(this.#known).flatMap((vm) => {
-      const end = this.#attempts.has(vm) ? null : this.#ownEnd(vm);
+      const end = this.#attempts.has(vm) ? null : this.#ownEnd(vm, dead);
       return end === null ? [] : this.#schedule(vm, end, nowUs);
     });
   }
 
   /** The end of the VM's last run, if it is up to this host to restart it. */
-  #ownEnd(vm: string): RunEnd | null {
+  #ownEnd(vm: string, dead: readonly string[]): RunEnd | null {
     const known = this.#known;
     const end = isRestartWanted(vm, known) && !known.hasProcess(vm) ? lastEnd(vm, known) : null;
     if (end === null || end.host === known.self) return end;
-    const dead = known.deadHosts();
     const isOrphan = dead.includes(end.host) || !known.log().hosts.has(end.host);
     // A VM that a dead host still owns needs fencing first.
     const isFree = !dead.includes(known.log().get(vm)?.owner ?? '');

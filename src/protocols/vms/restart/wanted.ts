@@ -2,7 +2,7 @@
 import type { WaitingVm } from '../../../ports/vms.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { type Ending, isCurrent, type RunEnd, supersedes } from '../../ownership/wanted.ts';
-import type { HostKnowledge } from '../procedure.ts';
+import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
 /** After any other ending, only autostart starts the VM again, at its host's next boot. */
 const RESTARTED: ReadonlySet<Ending> = new Set(['fenced', 'hostDown', 'crashed']);
@@ -44,9 +44,11 @@ export function isRestartWanted(vm: string, known: HostKnowledge): boolean {
 /** Whether any host may restart the VM. Others learn that it should run only from the log. */
 export function mayRestartElsewhere(vm: string, known: HostKnowledge): boolean {
   const logged = known.log().wanted.ends.get(vm);
-  const trustsPeers = known.log().charter.era.engine === 'raft';
   return (
-    logged !== undefined && RESTARTED.has(logged.ending) && trustsPeers && known.canFailOver(vm)
+    logged !== undefined &&
+    RESTARTED.has(logged.ending) &&
+    trustsPeers(known) &&
+    known.canFailOver(vm)
   );
 }
 
