@@ -91,7 +91,7 @@ describe('a domain in the scenario operations', () => {
       yield* op.sleep(1);
     };
     const admit = Admit.prototype as unknown as { advance(): unknown; succeed(): unknown };
-    proves(story, /^one-runner: /, [admit, 'advance', () => admit.succeed]);
+    proves(story, /^host\/owner-first: /, [admit, 'advance', () => admit.succeed]);
   });
 
   it('is frozen before its commit, so that virsh cannot resume it after a restart of libvirtd', () => {
