@@ -119,7 +119,8 @@ async function play(
         await ask<void>((done) => log.saveSnapshot(cut, data, done));
         model.snapshot = cut;
         const through = model.entries.at(-1 - each.kept);
-        if (through === undefined) break;
+        // Raft never compacts backwards, which would ask for entries that are gone.
+        if (through === undefined || through.index <= (model.compacted?.index ?? 0)) break;
         const { index, term } = through;
         model.compacted = { index, term };
         await write({
