@@ -35,6 +35,12 @@ async function untilLinked({ nodes }: Fleet): Promise<void> {
   );
 }
 
+/** The nodes share one thread, so large reads can cost the leader its term. A change needs a leader. */
+async function untilLed(node: DwcpNode): Promise<void> {
+  await notes(node).get('0', PATIENT);
+  await until(() => node.group().leader !== null);
+}
+
 /** Calls `write` with 0, 1, 2, ... until the cluster has no space left. Returns the count. */
 async function fill(write: (at: number) => Promise<unknown>): Promise<number> {
   for (let at = 0; ; at += 1) {
@@ -76,6 +82,7 @@ test('with both quotas full, a new host gets the snapshot, becomes a voter and t
   assert.equal((await notes(late).list(PATIENT)).length, count);
   assert.equal(known.size, count);
   await untilLinked(fleet);
+  await untilLed(first);
   const promoted = first.changeGroup({ type: 'add', host: 'd' });
   for (let at = 0; at < count; at += 1) await notes(late).put(`${at}`, `${at}${text}`, PATIENT);
   await promoted;
@@ -85,6 +92,7 @@ test('with both quotas full, a new host gets the snapshot, becomes a voter and t
   assert.deepEqual(known, new Map(all.map((each) => [each.name, each])));
   assert.equal((await late.recovery.backup()).vms.length, vms);
 
+  await untilLed(first);
   await first.changeGroup({ type: 'consensus', engine: 'pbft' });
   await until(() => late.group().consensus?.engine === 'pbft');
   assert.deepEqual(await notes(late).list(PATIENT), all);
