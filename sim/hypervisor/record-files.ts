@@ -12,7 +12,7 @@ export class SimRecordFiles implements RecordFiles {
   /** The files whose reads fail with an I/O error, until they are written again. */
   readonly failing: Set<string> = new Set();
   /** Throws to simulate a full disk. */
-  beforeWrite: (path: string) => void = () => {};
+  beforeWrite: () => void = () => {};
   readonly #unsynced = new Set<string>();
 
   read(path: string): string {
@@ -31,7 +31,7 @@ export class SimRecordFiles implements RecordFiles {
 
   write(path: string, text: string, durability?: 'durable'): void {
     // An empty file needs no block.
-    if (text !== '') this.beforeWrite(path);
+    if (text !== '') this.beforeWrite();
     this.remove(path);
     this.texts.set(path, text);
     if (durability !== 'durable') this.#unsynced.add(path);

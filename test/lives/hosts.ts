@@ -1,10 +1,11 @@
 /** The hosts on which the test VMs run, and the files that they share. */
+
 import { execFileSync } from 'node:child_process';
 import { chmodSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
+import { QemuRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { stderrTail } from '../../src/hypervisors/vmm/launch.ts';
-import { runDirectories } from '../../src/hypervisors/vmm/run-directory.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { ready } from '../util/cluster.ts';
 import type { Host as Machine } from '../util/hosts/host.ts';
@@ -120,7 +121,8 @@ export class Hosts {
   /** The last stderr lines of each QEMU that printed something and whose directory still exists. */
   stderrTail(): readonly string[] {
     return this.all.flatMap(({ id, dataDir }) => {
-      const tails = runDirectories(dataDir).map(stderrTail);
+      const runs = QemuRecords.in(dataDir).runs();
+      const tails = runs.map(({ directory }) => stderrTail(directory));
       return tails.filter((text) => text !== '').map((text) => `a QEMU of ${id} said: ${text}`);
     });
   }

@@ -2,11 +2,13 @@
  * Checks that no agent kills the process that holds a VM's current state, unless an operator asked
  * for it or a fault had already made the process unusable.
  */
+
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Command } from '../../operations/operator/commands.ts';
 import type { Copy } from '../../operations/site/copies.ts';
-import { SECOND_US, SHUTDOWN_TIMEOUT_MS, type Site } from '../../operations/site/site.ts';
+import { SECOND_US, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
+import { isShutdownOverdue } from './shutdowns.ts';
 
 /** A stop whose answer was lost, or a guest that is slow to shut down, may take effect this much later. */
 const LATE_STOP_US = 30 * SECOND_US;
@@ -119,8 +121,7 @@ export class HealthyVms {
     const { shutdownSinceUs } = this.#site.machine(host);
     if (shutdownSinceUs === null) return false;
     if (!(process instanceof SimQemu) || process.hasShutDown) return true;
-    // Less 1% for clock drift.
-    return this.#site.world.nowUs - shutdownSinceUs >= SHUTDOWN_TIMEOUT_MS * 990;
+    return isShutdownOverdue(this.#site, host);
   }
 
   #mayEnd(host: SimHost, copy: Copy): boolean {

@@ -32,13 +32,10 @@ export function watchShutdowns(site: Site): void {
     }
   });
   journal.on('buttonsPressed', (host) => {
-    // Less 1% for clock drift.
-    const isLate =
-      world.nowUs - (site.machine(host).shutdownSinceUs ?? 0) >= SHUTDOWN_TIMEOUT_MS * 990;
     const left = copies
       .on(host)
       .find(({ process }) => process.kind === 'qemu' && process.isExecuting);
-    if (left === undefined || (isLate && !site.isCalm)) return;
+    if (left === undefined || (isShutdownOverdue(site, host) && !site.isCalm)) return;
     world.violate(
       'shutdowns',
       `${host.name} goes down without an agent, and ${left.process.vm} still runs there`,
@@ -58,4 +55,12 @@ export function watchShutdowns(site: Site): void {
     if (owned.get(host)?.includes(`${vm} ${epoch}`) !== false) return;
     world.violate('shutdowns', `${vm} boots on ${host.name}, which is shutting down`);
   });
+}
+
+/** Whether the guests of a host that is shutting down have had all their time, less 1% for clock drift. */
+export function isShutdownOverdue(site: Site, host: SimHost): boolean {
+  const { shutdownSinceUs } = site.machine(host);
+  return (
+    shutdownSinceUs !== null && site.world.nowUs - shutdownSinceUs >= SHUTDOWN_TIMEOUT_MS * 990
+  );
 }

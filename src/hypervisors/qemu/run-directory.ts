@@ -167,15 +167,19 @@ export class QemuRecords {
     );
   }
 
-  readable(kind: 'guest' | 'released' = 'guest'): readonly RecordedQemu[] {
+  readable(): readonly RecordedQemu[] {
     return this.runs().flatMap((run) => {
-      const record = ifPresent(run[kind]());
+      const record = ifPresent(run.guest());
       return record === null ? [] : { run, record };
     });
   }
 
   find(qmpPath: string, kind: 'guest' | 'released' = 'guest'): RecordedQemu | null {
-    return this.readable(kind).find(({ record }) => record.qmpPath === qmpPath) ?? null;
+    for (const run of this.runs()) {
+      const record = ifPresent(run[kind]());
+      if (record?.qmpPath === qmpPath) return { run, record };
+    }
+    return null;
   }
 
   /** Finds a QEMU of an earlier agent. Only a process that is gone gives null. */

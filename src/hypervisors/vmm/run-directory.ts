@@ -4,8 +4,6 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
-import { HOST_RECORDS } from '../host-records.ts';
-import { listRecordFiles } from '../record-file.ts';
 import { longPath, shortPath } from '../short-path.ts';
 
 /** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
@@ -24,11 +22,6 @@ export function makeRunDirectory(dataDir: string): string {
     });
   }
   return path;
-}
-
-export function runDirectories(dataDir: string): readonly string[] {
-  const folder = guestsDirectory(dataDir);
-  return listRecordFiles(HOST_RECORDS, folder).map((name) => join(folder, name));
 }
 
 export function removeRunDirectory(path: string): void {

@@ -17,7 +17,7 @@ function violationOf(seed: number, onRun: (run: OperationsRun) => void): string 
 
 it('hosts are drained, rebooted and restored under faults', () => {
   const reached = new Set<string>();
-  for (const seed of [5, 6, 7]) {
+  for (const seed of [1, 2, 3, 4, 5, 6, 7]) {
     const scenario = operationsScenario({ features: ['maintenance', 'restarts'] });
     const { violation, sometimes } = simulate(scenario, { seed, hosts: 3 });
     assert.equal(violation, null, `seed ${seed}`);
