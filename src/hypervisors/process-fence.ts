@@ -23,6 +23,15 @@ export function readStartTicks(pid: number): number | null {
   return typeof found === 'number' ? found : null;
 }
 
+/** Null only if the kernel says that the process is gone. Throws if it gives no answer. */
+export function identifyProcess(pid: number): ProcessIdentity | null {
+  const startTicks = lookUp(pid);
+  if (startTicks !== 'unknown') return startTicks === 'gone' ? null : { pid, startTicks };
+  throw new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot tell whether process ${pid} still runs`, {
+    hint: `Check that the agent can read /proc/${pid}/stat and has descriptors left, then try again.`,
+  });
+}
+
 /**
  * A process counts as alive until all its threads have ended, because threads that outlive the main
  * thread still run the VM and hold its memory and devices.

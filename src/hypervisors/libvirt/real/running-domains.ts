@@ -12,7 +12,7 @@ import type { WrittenDisk } from '../../../protocols/vmm/disks/written-disks.ts'
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { nullUnlessFailed } from '../../failed-reads.ts';
 import { readPools } from '../../libvirt-pools.ts';
-import { readStartTicks } from '../../process-fence.ts';
+import { identifyProcess } from '../../process-fence.ts';
 import { certainTextOf } from '../../vmm/find-process.ts';
 import { rootOf } from './installation.ts';
 
@@ -34,8 +34,7 @@ export function findQemu(socket: string, name: string, uuid?: string): ProcessId
     args.includes(`\0-uuid\0${uuid}\0`) ||
     // With <hwuuid>, QEMU is given another UUID than the domain's.
     certainTextOf(join(stateDirectory(socket), `${name}.xml`)).includes(`<uuid>${uuid}</uuid>`);
-  const startTicks = isMeant ? readStartTicks(pid) : null;
-  return startTicks === null ? null : { pid, startTicks };
+  return isMeant ? identifyProcess(pid) : null;
 }
 
 /** Implements `LocalLibvirt.activeDomains`. */

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { promised } from '../../../util/promised.ts';
-import { kill, type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
+import { identifyProcess, kill, type ProcessIdentity } from '../../process-fence.ts';
 import { longPath } from '../../short-path.ts';
 import { certainTextOf, processesWith } from '../../vmm/find-process.ts';
 import { endedBy, openQmp, qmpArgument } from '../../vmm/launch.ts';
@@ -83,10 +83,7 @@ function namesOf(runDirectory: string): readonly string[] {
 
 /** Kills every process started for this run directory, and returns their number. */
 export async function killAll(runDirectory: string): Promise<number> {
-  const found = processesOf(runDirectory).flatMap((pid) => {
-    const startTicks = readStartTicks(pid);
-    return startTicks === null ? [] : [{ pid, startTicks }];
-  });
+  const found = processesOf(runDirectory).flatMap((pid) => identifyProcess(pid) ?? []);
   await Promise.all(found.map((each) => promised<void>((done) => kill(each, done))));
   await endOwnSwtpm(runDirectory);
   return found.length;
