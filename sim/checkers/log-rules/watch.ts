@@ -9,9 +9,10 @@ import type { Site } from '../../operations/site/site.ts';
 import { DISK_RULES } from './disks.ts';
 import { HOST_RULES } from './hosts.ts';
 import { OWNER_RULES } from './owners.ts';
-import { Trial } from './trial.ts';
+import { type LogRules, Trial } from './trial.ts';
 
-const RULES = Object.entries({ ...OWNER_RULES, ...DISK_RULES, ...HOST_RULES });
+export const LOG_RULES: LogRules = { ...OWNER_RULES, ...DISK_RULES, ...HOST_RULES };
+const RULES = Object.entries(LOG_RULES);
 
 /** The rules take turns, one after each successful command of an operator. */
 export function watchLogRules({ journal, world, agents }: Site): void {

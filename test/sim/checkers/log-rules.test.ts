@@ -1,0 +1,105 @@
+/** Each rule of the log passes on a state that real agents reached, and fails for the bug that it is meant to catch. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Trial } from '../../../sim/checkers/log-rules/trial.ts';
+import { LOG_RULES } from '../../../sim/checkers/log-rules/watch.ts';
+import { calmPlan, simulate } from '../../../sim/index.ts';
+import type { OperationsRun } from '../../../sim/operations/run.ts';
+import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
+
+type Bug = (trial: Trial) => void;
+type Command<T> = Extract<OwnershipCommand, { type: T }>;
+
+/** The log takes one kind of command as if these fields had other values. */
+const misreads =
+  <T extends OwnershipCommand['type']>(
+    type: T,
+    fields: (trial: Trial, command: Command<T>) => object,
+  ): Bug =>
+  (trial) => {
+    const apply = trial.log.apply.bind(trial.log);
+    trial.log.apply = (command) =>
+      apply(
+        command.type === type ? { ...command, ...fields(trial, command as Command<T>) } : command,
+      );
+  };
+
+const BUGS: Record<string, Bug> = {
+  'only-the-owner': misreads('unregister', ({ run }) => ({ host: run.host })),
+  'only-the-current-epoch': misreads('claim', ({ run }) => ({ epoch: run.epoch })),
+  'epochs-rise': ({ log }) => {
+    log.histories.stopped = () => log.replaceOwners(log.list(), 0);
+  },
+  'one-migration': misreads('commit', ({ log, vm }) => ({
+    migrationId: log.get(vm)?.migration?.migrationId,
+  })),
+  'an-abort-is-final': misreads('abort', ({ log, vm }) =>
+    log.get(vm)?.migration ? {} : { migrationId: 'forgotten' },
+  ),
+  'a-commit-is-final': misreads('abort', () => ({ migrationId: 'unknown' })),
+  'a-claim-ends-a-migration': ({ log }) => {
+    log.histories.ownerChanged = () => {};
+  },
+  'a-stop-outranks-a-failover': ({ log }) => {
+    log.wanted.claimed = (vm) => log.wanted.forget(vm);
+  },
+  'pbft-commits-need-the-source': misreads('fence', ({ run }) => ({ host: run.host })),
+  'pbft-claims-need-voters': ({ log }) => {
+    log.testimonies.forget = () => {};
+  },
+  'a-start-follows-snapshots': misreads('ran', (_, { images }) => ({
+    images: images.map((image) => ({ ...image, drive: image.file })),
+  })),
+  'a-start-follows-copied-disks': misreads('prepare', () => ({ copiesDisks: false })),
+  'no-lost-definitions': misreads('put', (_, { revision }) => ({ revision: revision + 1 })),
+  'a-host-with-a-process-stays': ({ log }) => {
+    log.inUse = () => [];
+  },
+  'a-host-with-the-last-disks-stays': ({ log }) => {
+    log.lastCopiesOn = () => [];
+  },
+  'a-removed-host-gets-nothing': ({ log }) => {
+    log.hosts.has = () => true;
+  },
+  'voters-change-in-order': misreads('seat', (_, { seat }) =>
+    seat === 'none' ? { seat: 'voter' } : {},
+  ),
+  'a-replacement-takes-the-vote': misreads('seat', () => ({ replaces: null })),
+  'no-cloned-directories': misreads('begin', (_, { bootCount }) => ({ bootCount: bootCount + 1 })),
+  'only-a-quorum-leaves-pbft': misreads('consent', ({ log }) => ({ era: log.charter.era.number })),
+};
+
+function logAfterInstall(isPbft: boolean): OwnershipMachine {
+  const runs: OperationsRun[] = [];
+  const scenario = operationsScenario({
+    features: isPbft ? ['pbft'] : [],
+    onRun: (run) => runs.push(run),
+  });
+  const options = {
+    seed: 1,
+    hosts: 4,
+    plan: calmPlan,
+    timing: { chaosUs: 3_000_000 },
+    workload: { clients: 0 },
+  };
+  assert.equal(simulate({ ...scenario, progressed: () => true }, options).violation, null);
+  const site = runs[0]?.site;
+  return site?.agents.node(site.world.hostAt(0))?.log.machine ?? assert.fail('no agent runs');
+}
+
+const [raft, pbft] = [logAfterInstall(false), logAfterInstall(true)];
+
+for (const [name, rule] of Object.entries(LOG_RULES)) {
+  test(`log/${name} catches its bug`, () => {
+    const findingWith = (bug?: Bug) => {
+      const trial = new Trial(name.includes('pbft') ? pbft : raft, 'web');
+      bug?.(trial);
+      rule(trial);
+      return trial.finding;
+    };
+    assert.equal(findingWith(), null);
+    assert.notEqual(findingWith(BUGS[name]), null);
+  });
+}
