@@ -2,8 +2,8 @@
  * One guest of each kind migrates from host to host. In every migration an agent is killed or a
  * connection is cut at a named step. The same guest is used throughout, so a lost or repeated
  * operation stays visible to the end. A run picks half of the steps for the memory guest and a
- * quarter for QEMU. `DWCP_KILLS_SEED` replays a run, and `DWCP_KILLS` sets the number of migrations
- * per guest.
+ * quarter for QEMU. The gate picks half as many, because its seeds also strike at these steps.
+ * `DWCP_KILLS_SEED` replays a run, and `DWCP_KILLS` sets the number of migrations per guest.
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -46,5 +46,6 @@ function nameOf({ action, victim, seenBy, step, isClaimed }: Scenario): string {
 
 test('every step has its turn', () => assert.ok(scenarios.length >= 50));
 
-outlives(memoryArm, 1 / 2);
-outlives(qemuArm, 1 / 4);
+const memoryShare = process.env['DWCP_CI'] === 'gate' ? 1 / 4 : 1 / 2;
+outlives(memoryArm, memoryShare);
+outlives(qemuArm, memoryShare / 2);
