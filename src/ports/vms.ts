@@ -160,6 +160,8 @@ export interface VmPorts {
     templates: readonly Template[],
     done: Completion<void>,
   ) => void;
+  /** Names an overlay beside `disk` that has newer writes. Absent if VMs get no snapshots. */
+  readonly findNewerOverlay?: (disk: string, done: Completion<string | null>) => void;
   /** Fails if this host lacks a file, a network, the user or the CPU of the VM. Starts nothing. */
   readonly admit?: (
     vm: string,

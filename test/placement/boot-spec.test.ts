@@ -2,7 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Definition } from '../../src/actors/definitions/definition.ts';
-import { bootSpec, definitionOf, diskHost } from '../../src/actors/vms/boot-spec.ts';
+import {
+  bootSpec,
+  definitionOf,
+  diskHost,
+  maybeCoveredImages,
+} from '../../src/actors/vms/boot-spec.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 import { openImages } from '../../src/protocols/vmm/open-images.ts';
 import { image, LoggedVm, VM } from '../protocols/ownership/logged-vm.ts';
@@ -277,4 +282,18 @@ test("QEMU's filters, temporary overlays and read-only media are no snapshots", 
     { ...OVERLAY, drive: 'd1', isShared: false },
     { ...OVERLAY, drive: 'd2', file: '/san/detached', format: '', isShared: false },
   ]);
+});
+
+test('a start looks for overlays on the images that the VM wrote, unless the operator overrules that', () => {
+  const log = new LoggedVm();
+  const covered = (definition: Definition) =>
+    maybeCoveredImages(boot(log, definition, 'a'), definition, log.machine.histories.get(VM));
+  const definition = define(log, spec(BASE.file, 'shared'));
+  assert.deepEqual(covered(definition), []);
+  log.start('a', BASE).stop();
+  assert.deepEqual(covered(definition), [BASE.file]);
+  const overruling = define(log, spec(BASE.file, 'shared', { disksAreCurrent: true }));
+  assert.deepEqual(covered(overruling), []);
+  log.start('a', BASE).stop();
+  assert.deepEqual(covered(overruling), [BASE.file]);
 });

@@ -1,29 +1,15 @@
 /**
  * Checks that a VM that boots or resumes sees the last write to its disks, that a resumed copy
- * continues exactly where the VM was, and that a VM paused by its operator does not run. Three
+ * continues exactly where the VM was, and that a VM paused by its operator does not run. Two
  * cases that no agent can detect are exempt:
  *
  * - A claim resumes the frozen copy of a diskless VM, and no host has learned that the VM ran at
  *   its destination.
- * - A VM boots without a snapshot's overlay, because it died before its agent could record the
- *   overlay in the log. `images.ts` bounds that time.
  * - An operator pauses a VM after its migration has begun to pause it.
  */
-import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { GuestStart } from '../../hypervisor/guest-log.ts';
-import { SECOND_US, type Site } from '../../operations/site/site.ts';
+import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
-
-/**
- * A stop first records the VM's images in the log. A stop that returns within this time cannot have
- * timed out on that.
- */
-const PROMPT_STOP_US = 1.5 * SECOND_US;
-
-interface Snapshot {
-  readonly file: string;
-  readonly atUs: number;
-}
 
 export class LastWrite {
   readonly #site: Site;
@@ -31,17 +17,13 @@ export class LastWrite {
   readonly #claimed = new Set<number>();
   /** The instances whose agent has reported that the VM resumed on another host. */
   readonly #knownOutdated = new Set<number>();
-  /** By VM, the last snapshot, as long as it may be missing from the log. */
-  readonly #unreported = new Map<string, Snapshot>();
-  /** The VMs that have lost a process to a fault since they booted. */
-  readonly #killed = new Set<string>();
   /** The VMs that were running when their last migration began its switchover, and have not resumed since. */
   readonly #switching = new Set<string>();
   #seen = 0;
 
   constructor(site: Site) {
     this.#site = site;
-    const { journal, agents, world } = site;
+    const { journal, agents } = site;
     journal.on('asked', (host, { call: { command } }) => {
       if (command.type !== 'claim' || command.discardCopy === true) return;
       if (site.hasRunAtOwner(host, command.vm)) return;
@@ -55,18 +37,6 @@ export class LastWrite {
       if (phase === 'stopAndCopy' && !isPausedByOperator) this.#switching.add(guest);
       if (phase !== 'verifying' || last === null || last.host === host.name) return;
       for (const instance of this.#frozen(host, guest)) this.#knownOutdated.add(instance);
-    });
-    journal.on('snapshot', (_, { vm, file }) =>
-      this.#unreported.set(vm, { file, atUs: world.nowUs }),
-    );
-    journal.on('answered', (_, { call: { command, beganUs }, outcome }) => {
-      if (command.type !== 'stop' || !outcome.ok || world.nowUs - beganUs > PROMPT_STOP_US) return;
-      const isEarlier = (this.#unreported.get(command.vm)?.atUs ?? beganUs) < beganUs;
-      if (isEarlier && !this.#killed.has(command.vm)) this.#unreported.delete(command.vm);
-    });
-    journal.on('booting', (_, { vm }) => this.#killed.delete(vm));
-    journal.on('copyEnded', (_, { copy }) => {
-      if (copy.isKilledFromOutside) this.#killed.add(copy.process.vm);
     });
   }
 
@@ -87,22 +57,11 @@ export class LastWrite {
       const flaw = flawOf(start);
       if (flaw === null) continue;
       const hasDisks = history.last?.block.images.length !== 0;
-      if (!(hasDisks ? this.#missesUnreportedSnapshot(start) : isClaimed)) return flaw;
+      if (hasDisks || !isClaimed) return flaw;
       this.#site.world.sometimes('a VM lost writes that no agent knew of');
       history.done = start.counter;
-      storageOf(this.#site.world.hostNamed(start.host)).lastWrites.forget(start.vm);
     }
     return log.wrongLatePage;
-  }
-
-  #missesUnreportedSnapshot({ vm, host, counter }: GuestStart): boolean {
-    const { agents, world } = this.#site;
-    const file = this.#unreported.get(vm)?.file;
-    const logged = agents.node(world.hostNamed(host))?.ownership.history(vm)?.images ?? [];
-    const isLogged = logged.some((image) =>
-      [image.file, ...image.formerFiles].includes(file ?? ''),
-    );
-    return counter === 0 && this.#unreported.delete(vm) && !isLogged;
   }
 
   #frozen(host: SimHost, vm: string): readonly number[] {

@@ -33,12 +33,14 @@ export class SimImage extends SimMemory {
    * restores.
    */
   readonly #unflushed = new Map<number, Uint8Array>();
+  readonly #backingVersion: number | undefined;
 
   constructor({ path, format, pageCount, backing = null }: ImageSpec, identity: string) {
     super(pageCount);
     this.path = path;
     this.format = format;
     this.backing = backing;
+    this.#backingVersion = backing?.version;
     this.identity = identity;
     this.inode = identity;
     if (backing !== null) this.bytes.set(backing.bytes);
@@ -47,6 +49,12 @@ export class SimImage extends SimMemory {
   /** This image and its backing files, nearest first. */
   get chain(): readonly SimImage[] {
     return [this, ...(this.backing?.chain ?? [])];
+  }
+
+  /** Whether `image` is in this overlay's chain, and has not been written since it was covered. */
+  covers(image: SimImage): boolean {
+    if (this.backing === image) return image.version === this.#backingVersion;
+    return this.backing?.covers(image) ?? false;
   }
 
   /** A snapshot by the storage, which keeps all but the identity. */

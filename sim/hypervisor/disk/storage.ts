@@ -64,6 +64,13 @@ export class HostStorage {
     return this.attached.get(path) ?? this.#volumeOf(path).get(path) ?? null;
   }
 
+  findNewerOverlay(path: string): string | null {
+    const disk = this.find(path);
+    const isNewer = (image: SimImage): boolean =>
+      disk !== null && image.version > 1 && image.covers(disk);
+    return [...this.#volumeOf(path).values()].findLast(isNewer)?.path ?? null;
+  }
+
   /** Replaces a file with that path. */
   create(spec: ImageSpec): SimImage {
     this.#world.filesMade += 1;

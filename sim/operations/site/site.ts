@@ -18,6 +18,7 @@ import {
 import { SimAgents } from '../../agents/agents.ts';
 import { bootGuest } from '../../agents/boot-guest.ts';
 import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
+import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { simVolumeHost } from '../../hypervisor/disk/volumes.ts';
 import { BRIDGE, unmetOn } from '../../hypervisor/needs.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -162,6 +163,10 @@ export class Site {
       ...(this.features.has('reboots') && {
         checkMounts: (_vm, _spec, _templates, done) => this.#checkMounts(host, done),
       }),
+      findNewerOverlay: (disk, done) =>
+        this.agents
+          .guests(host)
+          .answer(done, () => succeeded(storageOf(host).findNewerOverlay(disk))),
       admit: (_vm, _spec, _templates, done) => {
         const guests = this.agents.guests(host);
         guests.answer(done, () =>

@@ -14,7 +14,8 @@ import { withDisk } from '../site/catalog.ts';
  */
 export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknown>): boolean {
   const text = printed(refusal);
-  if (/not enough under pbft|file names were never reported/.test(text)) return true;
+  if (/not enough under pbft|file names were never reported|is a snapshot on top of/.test(text))
+    return true;
   // A domain's last host is unknown, or the log cannot tell whether the VM has run there.
   if (/on the host where it last ran|current disks of .* --libvirt/.test(text)) return true;
   // Disks that only the operator has declared current become uncertain again after the next change

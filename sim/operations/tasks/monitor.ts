@@ -31,7 +31,7 @@ export function resume(op: Operator, vm: string): void {
   qemu.run('cont');
 }
 
-/** The overlay lies beside the image that it covers. */
+/** The overlay lies beside the image that it covers. The VM may crash before the log knows of it. */
 export function* takeSnapshot(op: Operator, vm: CatalogVm): Script {
   const { world, journal } = op.site;
   const qemu = runningQemu(op, vm.name);
@@ -41,6 +41,7 @@ export function* takeSnapshot(op: Operator, vm: CatalogVm): Script {
   if (!qemu.run('blockdev-snapshot-sync', { device: 'vda', 'snapshot-file': file }).ok) return;
   journal.note('snapshot', qemu.simHost, { vm: vm.name, file });
   yield* op.sleep(0, op.chance(50) ? 0.1 : 3);
+  if (op.chance(25)) for (const copy of op.site.copies.of(vm.name)) op.site.copies.kill(copy);
   if (op.chance(60)) yield* restart(op, vm.name);
   else yield* migrate(op, vm);
 }

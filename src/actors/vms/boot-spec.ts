@@ -8,6 +8,7 @@ import {
   currentDisks,
   type FollowedDisk,
 } from '../../protocols/ownership/history/current-disks.ts';
+import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { refusalOfUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
@@ -134,14 +135,41 @@ export function currentSpec(
   return acceptSpec(current);
 }
 
+/**
+ * The images that a snapshot may have covered unknown to the log, because the VM died first or its
+ * agent was down. None if the operator has declared the disks current since the VM last ran.
+ */
+export function maybeCoveredImages(
+  spec: StoredSpec,
+  definition: Definition | null,
+  history: VmHistory | null,
+): readonly string[] {
+  if (spec.kind !== 'qemu' || definition === null) return [];
+  if (history === null || isDeclaredCurrent(definition, history)) return [];
+  const wasWritten = (file: string): boolean =>
+    history.ranEpoch === 0 || history.images.some((image) => image.file === file);
+  return topFilesOf(spec.args).filter(wasWritten);
+}
+
+export function unloggedSnapshot(vm: string, disk: string, overlay: string): DwcpError {
+  return notCurrent(
+    vm,
+    `${overlay} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`,
+  );
+}
+
+function isDeclaredCurrent({ disks }: Definition, history: VmHistory): boolean {
+  return disks?.areCurrent === true && disks.revision >= history.revision;
+}
+
 /** Whether the VM has a declared TPM directory with which it has never run. */
-function isTpmNew(vm: string, spec: QemuSpec, { disks }: Definition, facts: DiskFacts): boolean {
+function isTpmNew(vm: string, spec: QemuSpec, definition: Definition, facts: DiskFacts): boolean {
   const directory = tpmDirectoryOf(spec.args);
   if (directory === null) return false;
   const declared = [...spec.sharedDisks, ...spec.localDisks];
   if (!declared.includes(directory) && !declared.includes(`${directory}/`)) return false;
   const history = facts.machine.histories.get(vm);
-  if (history === null || (disks?.areCurrent && disks.revision >= history.revision)) return true;
+  if (history === null || isDeclaredCurrent(definition, history)) return true;
   return !history.images.some(({ drive }) => drive === TPM_DRIVE);
 }
 

@@ -10,6 +10,7 @@ import { readTemplates, refuseOtherTemplates } from '../../hypervisors/qemu/disk
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu-guest.ts';
 import { UsedMounts } from '../../hypervisors/used-mounts.ts';
+import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';
 import type { GuestHandle } from '../../ports/hypervisor.ts';
@@ -35,6 +36,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
     },
     checkMounts: (vm, spec, templates, done) =>
       complete(() => requireMounts(vm, [spec, templates], new UsedMounts(dataDir)), done),
+    findNewerOverlay: (disk, done) => complete(() => findNewerOverlay(disk), done),
     admit: (vm, spec, templates, done) =>
       complete(async () => {
         if (spec.kind !== 'qemu') return;

@@ -25,7 +25,7 @@ import type {
 } from '../../protocols/vms/procedure.ts';
 import { procedureFor, refusalOfPeer } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { callEach, runPlainSteps } from '../../util/steps.ts';
+import { call, runPlainSteps, type Steps } from '../../util/steps.ts';
 import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
 import { notTaken } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
@@ -33,7 +33,7 @@ import { DEFINITIONS, type Definition, factsOf } from '../definitions/definition
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
-import { definitionOf } from './boot-spec.ts';
+import { definitionOf, maybeCoveredImages, unloggedSnapshot } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatch } from './domains/watch.ts';
 import { fenceMonitorActor } from './fence-monitor.ts';
@@ -220,15 +220,19 @@ export class SpawnedVms {
       case 'check': {
         const problem = this.#check(vm, action.spec);
         if (problem !== null) return answer(failed(problem));
-        return this.#ifMounted(vm, action.spec, answer, () => this.#admit(vm, action.spec, answer));
+        return this.#ifDisksAreReady(vm, action.spec, answer, () =>
+          this.#admit(vm, action.spec, answer),
+        );
       }
       case 'boot':
         if (action.failoverEpoch) ends?.add(vm, action.failoverEpoch, 'fenced');
         if (action.isChecked) return this.#boot(vm, action, done);
-        return this.#ifMounted(vm, action.spec, done, () => this.#boot(vm, action, done));
+        return this.#ifDisksAreReady(vm, action.spec, done, () => this.#boot(vm, action, done));
       case 'expectDomain': {
         const spec = this.#definitions.get(vm)?.spec;
-        return this.#ifMounted(vm, spec, answer, () => this.domains.perform(vm, action, answer));
+        return this.#ifDisksAreReady(vm, spec, answer, () =>
+          this.domains.perform(vm, action, answer),
+        );
       }
       case 'dropCopies':
         return tell(node, { ...action, done }, done);
@@ -265,22 +269,29 @@ export class SpawnedVms {
     return this.#parts.ports.check(vm, spec);
   }
 
-  #ifMounted(
+  #ifDisksAreReady(
     vm: string,
     spec: StoredSpec | undefined,
     fail: Completion<never>,
     next: () => void,
   ): void {
-    const { ports, volumes } = this.#parts;
     if (spec === undefined) return next();
-    const templates = this.#definitions.get(vm)?.templates ?? [];
-    const checks = [
-      (done: Completion<void>) => this.run(new CheckWriters(vm, spec, this.known), done),
-      ports.checkMounts?.bind(ports, vm, spec, templates),
-      volumes?.checkBoot.bind(volumes, vm, spec),
-    ].filter((check) => check !== undefined);
-    const steps = callEach(checks, (check, done) => check(done));
-    runPlainSteps(steps, (checked) => (checked.ok ? next() : fail(checked)));
+    runPlainSteps(this.#checkDisks(vm, spec), (checked) => (checked.ok ? next() : fail(checked)));
+  }
+
+  *#checkDisks(vm: string, spec: StoredSpec): Steps<void> {
+    const { ports, volumes } = this.#parts;
+    const { checkMounts, findNewerOverlay } = ports;
+    const definition = this.#definitions.get(vm);
+    yield* call<void>((done) => this.run(new CheckWriters(vm, spec, this.known), done));
+    if (checkMounts)
+      yield* call<void>((done) => checkMounts(vm, spec, definition?.templates ?? [], done));
+    if (volumes) yield* call<void>((done) => volumes.checkBoot(vm, spec, done));
+    if (findNewerOverlay === undefined) return;
+    for (const disk of maybeCoveredImages(spec, definition, this.known.log().histories.get(vm))) {
+      const overlay = yield* call<string | null>((done) => findNewerOverlay(disk, done));
+      if (overlay !== null) throw unloggedSnapshot(vm, disk, overlay);
+    }
   }
 
   #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {

@@ -1,6 +1,7 @@
 /** The checkers of single rules catch a bug that a second guard hides, or that few runs meet. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { HostStorage } from '../../../sim/hypervisor/disk/storage.ts';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import type { Feature } from '../../../sim/operations/features.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
@@ -45,6 +46,11 @@ it('an unreadable record that counts as a dead process is found', ({ mock }) => 
 it('a snapshot that is reported only at a stop is found', ({ mock }) => {
   mock.method(RunReports.prototype, 'poll', () => {});
   assert.equal(firstChecker('sharedDisk', 'monitor'), 'host/reports-images');
+});
+
+it('a start that overlooks an unrecorded overlay is found', ({ mock }) => {
+  mock.method(HostStorage.prototype, 'findNewerOverlay', () => null);
+  assert.equal(firstChecker('sharedDisk', 'monitor'), 'last-write');
 });
 
 for (const state of ['left', 'arriving']) {

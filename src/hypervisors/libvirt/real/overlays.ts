@@ -3,15 +3,14 @@
  * down. Its overlay has the VM's last writes. libvirt puts an overlay beside its disk by default.
  */
 
-import { open, readdir, stat } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { stat } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
 import { staleDomain } from '../../../protocols/vms/domains/boot.ts';
 import { nullUnlessFailed } from '../../failed-reads.ts';
+import { type Listing, listImages } from '../../vmm/disks/images/overlays.ts';
 import type { OverlaySearch } from '../local-libvirt.ts';
 
-const QCOW2_MAGIC = 0x514649fb;
-const BACKING_NAME_BYTES_MAX = 1023;
 /** QEMU flushes a disk once more after libvirt has created the overlay. */
 const SLACK_MS = 60_000;
 /** Bounds a definition in the log. The newest are kept. */
@@ -19,9 +18,6 @@ const OVERLAYS_MAX = 64;
 /** A directory's time does not change when a header in it is written. */
 const LISTING_VALID_MS = 60_000;
 const CREATION_MS = 3_000;
-
-/** Each qcow2 image in a directory that has a backing file, with that file. */
-type Listing = ReadonlyMap<string, string>;
 
 export async function refuseUnknownOverlays(
   vm: string,
@@ -105,34 +101,4 @@ async function overlaysOn(
       overlays.push({ file, modifiedMs: top.mtimeMs });
   }
   return overlays;
-}
-
-/** Another NFS client may just have deleted the file. One that stays unreadable may be an overlay. */
-function readAgain(file: string): ReturnType<typeof backingFileOf> {
-  return backingFileOf(file).catch((error) => nullUnlessFailed(error, file));
-}
-
-async function listImages(directory: string): Promise<Listing> {
-  const images = new Map<string, string>();
-  for (const entry of await readdir(directory, { withFileTypes: true })) {
-    const file = join(directory, entry.name);
-    const backing = entry.isFile() && (await backingFileOf(file).catch(() => readAgain(file)));
-    if (backing) images.set(file, backing);
-  }
-  return images;
-}
-
-/** Null unless `file` is a qcow2 image with a backing file. */
-async function backingFileOf(file: string): Promise<string | null> {
-  const image = await open(file);
-  try {
-    const { buffer: header } = await image.read(Buffer.alloc(20), 0, 20, 0);
-    const length = Math.min(header.readUInt32BE(16), BACKING_NAME_BYTES_MAX);
-    if (header.readUInt32BE(0) !== QCOW2_MAGIC || length === 0) return null;
-    const offset = Number(header.readBigUInt64BE(8));
-    const { buffer: name } = await image.read(Buffer.alloc(length), 0, length, offset);
-    return resolve(dirname(file), name.toString());
-  } finally {
-    await image.close();
-  }
 }

@@ -1,0 +1,72 @@
+/** Finds the qcow2 overlays that lie beside a disk, by their headers. */
+import { open, readdir, stat } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { nullUnlessFailed } from '../../../failed-reads.ts';
+
+const QCOW2_MAGIC = 0x514649fb;
+const BACKING_NAME_BYTES_MAX = 1023;
+/** Covers a disk of 64 TiB at the default cluster size. */
+const L1_BYTES_MAX = 2 ** 20;
+
+/** Each qcow2 image in a directory that has a backing file, with that file. */
+export type Listing = ReadonlyMap<string, string>;
+
+/** The topmost overlay that holds data and was written after `disk`, or null. */
+export async function findNewerOverlay(disk: string): Promise<string | null> {
+  const base = await stat(disk).catch(nullUnlessFailed);
+  if (!base?.isFile()) return null;
+  const images = (await listImages(dirname(disk)).catch(nullUnlessFailed)) ?? [];
+  // A set also visits what is added during the loop, and ends a chain that loops.
+  const chain = new Set([resolve(disk)]);
+  for (const lower of chain)
+    for (const [file, backing] of images) if (backing === lower) chain.add(file);
+  for (const file of [...chain].slice(1).reverse())
+    if (await holdsDataSince(file, base.mtimeMs).catch(nullUnlessFailed)) return file;
+  return null;
+}
+
+/** An image without data has only zeros in its L1 table, the top level of its cluster map. */
+async function holdsDataSince(file: string, sinceMs: number): Promise<boolean> {
+  const image = await open(file);
+  try {
+    if ((await image.stat()).mtimeMs < sinceMs) return false;
+    const { buffer: header } = await image.read(Buffer.alloc(48), 0, 48, 0);
+    const length = header.readUInt32BE(36) * 8;
+    if (length > L1_BYTES_MAX) return true;
+    const offset = Number(header.readBigUInt64BE(40));
+    const { buffer: table } = await image.read(Buffer.alloc(length), 0, length, offset);
+    return !table.equals(Buffer.alloc(length));
+  } finally {
+    await image.close();
+  }
+}
+
+/** Another NFS client may just have deleted the file. One that stays unreadable may be an overlay. */
+function readAgain(file: string): ReturnType<typeof backingFileOf> {
+  return backingFileOf(file).catch((error) => nullUnlessFailed(error, file));
+}
+
+export async function listImages(directory: string): Promise<Listing> {
+  const images = new Map<string, string>();
+  for (const entry of await readdir(directory, { withFileTypes: true })) {
+    const file = join(directory, entry.name);
+    const backing = entry.isFile() && (await backingFileOf(file).catch(() => readAgain(file)));
+    if (backing) images.set(file, backing);
+  }
+  return images;
+}
+
+/** Null unless `file` is a qcow2 image with a backing file. */
+async function backingFileOf(file: string): Promise<string | null> {
+  const image = await open(file);
+  try {
+    const { buffer: header } = await image.read(Buffer.alloc(20), 0, 20, 0);
+    const length = Math.min(header.readUInt32BE(16), BACKING_NAME_BYTES_MAX);
+    if (header.readUInt32BE(0) !== QCOW2_MAGIC || length === 0) return null;
+    const offset = Number(header.readBigUInt64BE(8));
+    const { buffer: name } = await image.read(Buffer.alloc(length), 0, length, offset);
+    return resolve(dirname(file), name.toString());
+  } finally {
+    await image.close();
+  }
+}

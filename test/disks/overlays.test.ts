@@ -1,0 +1,46 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { test } from 'node:test';
+import { findNewerOverlay } from '../../src/hypervisors/vmm/disks/images/overlays.ts';
+
+const DISK_WRITTEN_AT = 100;
+
+/** A header, an L1 table of one entry at byte 48, and the backing file's name at byte 56. */
+function overlay(backing: string, { hasData = true, writtenAt = DISK_WRITTEN_AT + 1 } = {}) {
+  const header = Buffer.alloc(56);
+  header.writeUInt32BE(0x514649fb, 0);
+  header.writeBigUInt64BE(56n, 8);
+  header.writeUInt32BE(backing.length, 16);
+  header.writeUInt32BE(1, 36);
+  header.writeBigUInt64BE(48n, 40);
+  header.writeBigUInt64BE(hasData ? 0x40000n : 0n, 48);
+  return { bytes: Buffer.concat([header, Buffer.from(backing)]), writtenAt };
+}
+
+for (const [name, files, expected] of [
+  ['an overlay with newer writes is found', { top: overlay('disk') }, 'top'],
+  ['the top of a chain is found', { a: overlay('b'), b: overlay('disk') }, 'a'],
+  [
+    'an empty overlay hides none above it',
+    { a: overlay('b'), b: overlay('disk', { hasData: false }) },
+    'a',
+  ],
+  ['an empty overlay does not count', { top: overlay('disk', { hasData: false }) }, null],
+  ['an overlay that was merged does not count', { top: overlay('disk', { writtenAt: 99 }) }, null],
+  ["another disk's overlay does not count", { top: overlay('other') }, null],
+  ['a chain that loops ends the search', { disk: overlay('top'), top: overlay('disk') }, 'top'],
+] as const) {
+  test(name, async (t) => {
+    const directory = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const disk = { bytes: Buffer.alloc(0), writtenAt: DISK_WRITTEN_AT };
+    for (const [file, { bytes, writtenAt }] of Object.entries({ disk, ...files })) {
+      writeFileSync(join(directory, file), bytes);
+      utimesSync(join(directory, file), writtenAt, writtenAt);
+    }
+    const found = await findNewerOverlay(join(directory, 'disk'));
+    assert.equal(found && basename(found), expected);
+  });
+}
