@@ -61,7 +61,7 @@ test('the gate runs npm test with the list of skips, and is green when all stage
   const { status, said } = gate('nothing');
   assert.equal(status, 0, said);
   assert.match(said, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
-  assert.match(said, /0 of 8 stages failed/);
+  assert.match(said, /0 of 9 stages failed/);
 });
 
 test('a failing stage makes the gate red, runs once, and keeps no later stage from running', () => {
@@ -70,7 +70,7 @@ test('a failing stage makes the gate red, runs once, and keeps no later stage fr
   assert.equal(said.match(/^ran scripts\/planted/gm)?.length, 1);
   assert.match(said, /planted faults: FAILED with status 3/);
   assert.match(said, /Linux under KVM: passed/);
-  assert.match(said, /1 of 17 stages failed/);
+  assert.match(said, /1 of 18 stages failed/);
 });
 
 test('a stage that fails in the background makes the gate red', () => {
