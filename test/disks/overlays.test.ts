@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { test } from 'node:test';
@@ -40,7 +40,11 @@ for (const [name, files, expected] of [
       writeFileSync(join(directory, file), bytes);
       utimesSync(join(directory, file), writtenAt, writtenAt);
     }
-    const found = await findNewerOverlay(join(directory, 'disk'));
-    assert.equal(found && basename(found), expected);
+    mkdirSync(join(directory, 'links'));
+    symlinkSync('../disk', join(directory, 'links/disk'));
+    for (const path of ['disk', 'links/disk']) {
+      const found = await findNewerOverlay(join(directory, path));
+      assert.equal(found && basename(found), expected, path);
+    }
   });
 }

@@ -146,9 +146,7 @@ export function maybeCoveredImages(
 ): readonly string[] {
   if (spec.kind !== 'qemu' || definition === null) return [];
   if (history === null || isDeclaredCurrent(definition, history)) return [];
-  const wasWritten = (file: string): boolean =>
-    history.ranEpoch === 0 || history.images.some((image) => image.file === file);
-  return topFilesOf(spec.args).filter(wasWritten);
+  return topFilesOf(spec.args).filter((top) => history.images.some(({ file }) => file === top));
 }
 
 export function unloggedSnapshot(vm: string, disk: string, overlay: string): DwcpError {

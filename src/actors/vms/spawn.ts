@@ -281,13 +281,18 @@ export class SpawnedVms {
 
   *#checkDisks(vm: string, spec: StoredSpec): Steps<void> {
     const { ports, volumes } = this.#parts;
-    const { checkMounts, findNewerOverlay } = ports;
-    const definition = this.#definitions.get(vm);
+    const { checkMounts } = ports;
+    const templates = this.#definitions.get(vm)?.templates ?? [];
     yield* call<void>((done) => this.run(new CheckWriters(vm, spec, this.known), done));
-    if (checkMounts)
-      yield* call<void>((done) => checkMounts(vm, spec, definition?.templates ?? [], done));
+    if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
     if (volumes) yield* call<void>((done) => volumes.checkBoot(vm, spec, done));
+    yield* this.#checkOverlays(vm, spec);
+  }
+
+  *#checkOverlays(vm: string, spec: StoredSpec): Steps<void> {
+    const { findNewerOverlay } = this.#parts.ports;
     if (findNewerOverlay === undefined) return;
+    const definition = this.#definitions.get(vm);
     for (const disk of maybeCoveredImages(spec, definition, this.known.log().histories.get(vm))) {
       const overlay = yield* call<string | null>((done) => findNewerOverlay(disk, done));
       if (overlay !== null) throw unloggedSnapshot(vm, disk, overlay);
@@ -316,17 +321,24 @@ export class SpawnedVms {
   }
 
   #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
-    const { adoption, ports } = this.#parts;
+    const { adoption } = this.#parts;
     const { spec } = action;
     const problem = this.#check(vm, action.spec);
     if (problem !== null) return done(failed(problem));
-    const open = (opened: Completion<Guest>): void => {
-      const refusal = refusalToOpen(vm, action, this.known);
-      if (refusal !== null) opened(failed(refusal));
-      else if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened);
-      else ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates);
-    };
+    const open = (opened: Completion<Guest>): void => runPlainSteps(this.#open(vm, action), opened);
     adoption.adopt({ name: vm, open, isDomain: spec.kind === 'libvirt' }, done);
+  }
+
+  *#open(vm: string, action: BootAction): Steps<Guest> {
+    const { spec } = action;
+    // A failover's check came before the fencing, while the old process could still write.
+    if (action.isChecked) yield* this.#checkOverlays(vm, spec);
+    const refusal = refusalToOpen(vm, action, this.known);
+    if (refusal !== null) throw refusal;
+    return yield* call<Guest>((opened) => {
+      if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened);
+      else this.#parts.ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates);
+    });
   }
 
   #ask(peer: string, request: VmRequest, done: Completion<unknown>, timeoutMs?: number): void {

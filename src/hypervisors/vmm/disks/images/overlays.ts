@@ -1,5 +1,5 @@
 /** Finds the qcow2 overlays that lie beside a disk, by their headers. */
-import { open, readdir, stat } from 'node:fs/promises';
+import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { nullUnlessFailed } from '../../../failed-reads.ts';
 
@@ -15,12 +15,15 @@ export type Listing = ReadonlyMap<string, string>;
 export async function findNewerOverlay(disk: string): Promise<string | null> {
   const base = await stat(disk).catch(nullUnlessFailed);
   if (!base?.isFile()) return null;
-  const images = (await listImages(dirname(disk)).catch(nullUnlessFailed)) ?? [];
+  const names = new Set([resolve(disk), await realpath(disk)]);
+  const images: [string, string][] = [];
+  for (const directory of new Set([...names].map(dirname)))
+    images.push(...((await listImages(directory).catch(nullUnlessFailed)) ?? []));
   // A set also visits what is added during the loop, and ends a chain that loops.
-  const chain = new Set([resolve(disk)]);
+  const chain = new Set(names);
   for (const lower of chain)
     for (const [file, backing] of images) if (backing === lower) chain.add(file);
-  for (const file of [...chain].slice(1).reverse())
+  for (const file of [...chain].slice(names.size).reverse())
     if (await holdsDataSince(file, base.mtimeMs).catch(nullUnlessFailed)) return file;
   return null;
 }
