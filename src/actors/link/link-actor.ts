@@ -1,6 +1,8 @@
 /** Runs a `Link` as an actor. */
 
+import { failed } from '../../util/errors.ts';
 import type { SpawnOptions } from '../host/system.ts';
+import { lost } from './errors.ts';
 import type { LinkOptions } from './greeter.ts';
 import { Link } from './link.ts';
 import type { LinkMessage } from './messages.ts';
@@ -21,5 +23,8 @@ export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage>
       return link;
     },
     onStop: (link) => link.close(),
+    onUnread: (message) => {
+      if (message.type === 'press') message.done(failed(lost(options.peer.id, 'it was closed')));
+    },
   };
 }

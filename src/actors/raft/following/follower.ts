@@ -62,6 +62,9 @@ export function followerActor(options: FollowerOptions): SpawnOptions<Follower, 
       return follower;
     },
     onStop: (follower) => follower.close(),
+    onUnread: (message) => {
+      if ('done' in message) message.done(failed(replaced()));
+    },
   };
 }
 
@@ -135,18 +138,8 @@ class Follower {
     }
   }
 
-  /**
-   * Fails all pending commands as "outcome unknown". Their proposer then retries them, on the
-   * replica that replaces this follower after a promotion to voter.
-   */
   close(): void {
-    const what =
-      'the outcome of the command is unknown: while it was pending, this host became a voter or its consensus service was stopped';
-    this.#proposals.close(
-      new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
-        hint: 'Check with "dwcp status" whether the command took effect before you repeat it.',
-      }),
-    );
+    this.#proposals.close(replaced());
   }
 
   #onEnvelope(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
@@ -371,6 +364,15 @@ class Follower {
     if (this.#header.leader === null) return `${this.#feeder} knows of no leader`;
     return this.#machine === null ? "this host is still receiving the cluster's state" : null;
   }
+}
+
+/** The proposer retries after this error, on the replica that follows a promotion to voter. */
+function replaced(): DwcpError {
+  const what =
+    'the outcome of the command is unknown: while it was pending, this host became a voter or its consensus service was stopped';
+  return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
+    hint: 'Check with "dwcp status" whether the command took effect before you repeat it.',
+  });
 }
 
 function noVote(host: string, what: string): DwcpError {
