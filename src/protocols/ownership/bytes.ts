@@ -4,9 +4,9 @@
  */
 import { assert } from '../../util/assert.ts';
 import { getU64, putU64 } from '../consensus/sessions/command.ts';
+import { joined } from '../consensus/sessions/table.ts';
 
 const U64_BYTES = 8;
-const ASCII = /^[ -~]*$/;
 const utf8 = new TextEncoder();
 const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /**
@@ -15,30 +15,29 @@ const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const NAME_BYTES_MAX = 255;
 
 export function utf8Length(text: string): number {
-  return ASCII.test(text) ? text.length : utf8.encode(text).length;
+  return utf8.encode(text).length;
 }
 
 export class ByteWriter {
-  #bytes = new Uint8Array(256);
-  #length = 0;
+  readonly #parts: Uint8Array[] = [];
 
   byte(value: number): this {
-    this.#makeRoom(1);
-    this.#bytes[this.#length++] = value;
+    this.#parts.push(Uint8Array.of(value));
     return this;
   }
 
   number(value: number): this {
-    this.#makeRoom(U64_BYTES);
-    putU64(this.#bytes, this.#length, value);
-    this.#length += U64_BYTES;
+    const bytes = new Uint8Array(U64_BYTES);
+    putU64(bytes, 0, value);
+    this.#parts.push(bytes);
     return this;
   }
 
   name(text: string): this {
-    const length = utf8Length(text);
-    if (length > NAME_BYTES_MAX) assert(false, `a name of ${length} bytes`);
-    return this.byte(length).#encode(text, length);
+    const bytes = utf8.encode(text);
+    assert(bytes.length <= NAME_BYTES_MAX, `a name of ${bytes.length} bytes`);
+    this.#parts.push(Uint8Array.of(bytes.length), bytes);
+    return this;
   }
 
   /**
@@ -50,20 +49,20 @@ export class ByteWriter {
     let end = Math.min(bytes.length, NAME_BYTES_MAX);
     // Do not split a UTF-8 character: its continuation bytes begin with the bits 10.
     while (end < bytes.length && ((bytes[end] ?? 0) & 0xc0) === 0x80) end -= 1;
-    return this.byte(end).append(bytes.subarray(0, end));
+    this.#parts.push(Uint8Array.of(end), bytes.slice(0, end));
+    return this;
   }
 
   /** A text that may be longer than a name, such as a certificate. */
   document(text: string): this {
-    const length = utf8Length(text);
-    return this.number(length).#encode(text, length);
+    const bytes = utf8.encode(text);
+    this.number(bytes.length).#parts.push(bytes);
+    return this;
   }
 
   /** Appends what another writer has finished. */
   append(bytes: Uint8Array): this {
-    this.#makeRoom(bytes.length);
-    this.#bytes.set(bytes, this.#length);
-    this.#length += bytes.length;
+    this.#parts.push(bytes);
     return this;
   }
 
@@ -80,21 +79,7 @@ export class ByteWriter {
   }
 
   finish(): Uint8Array {
-    return this.#bytes.slice(0, this.#length);
-  }
-
-  #encode(text: string, length: number): this {
-    this.#makeRoom(length);
-    utf8.encodeInto(text, this.#bytes.subarray(this.#length));
-    this.#length += length;
-    return this;
-  }
-
-  #makeRoom(count: number): void {
-    if (this.#length + count <= this.#bytes.length) return;
-    const larger = new Uint8Array(2 * (this.#length + count));
-    larger.set(this.#bytes);
-    this.#bytes = larger;
+    return joined(this.#parts);
   }
 }
 
