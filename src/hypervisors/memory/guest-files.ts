@@ -91,8 +91,7 @@ export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
     // The process may belong to another agent, for which the same path names a different directory.
     // So also check that the socket exists in ours.
     const isOurs = dirname(socketPath) === directory && existsSync(socketPath);
-    // A file that cannot be read may say that the guest is protected.
-    if (!isOurs || existsSync(pathOf(socketPath))) return [];
+    if (!isOurs || readGuestFile(socketPath) !== null) return [];
     const startTicks = readStartTicks(pid);
     return startTicks === null ? [] : [{ name: '', pid, startTicks, process: null, socketPath }];
   });
