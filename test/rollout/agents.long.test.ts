@@ -143,7 +143,7 @@ test('a planted slowdown takes a roll-out back, and no restart forgets that', ()
   group.circle(100_000);
   group.restart(group.world.hosts);
   group.pass(3);
-  assert.match(group.status().rollout?.evidence ?? '', /on: 5 moves.*off: 10 moves/);
+  assert.match(group.status().rollout?.evidence ?? '', /on: 5 migrations.*off: 10 migrations/);
   group.killLeaderAndAwaitVerdict();
   group.expect('rolledBack', 0, 0);
   group.restart(group.world.hosts);
