@@ -42,7 +42,6 @@ export class KeptBulk {
 
   setMaxBandwidth(bytesPerSec: number): void {
     this.#maxBandwidth = bytesPerSec;
-    this.#modes.limitBytesPerSec = bytesPerSec;
     this.#kept?.bulk.setMaxBandwidth(bytesPerSec);
   }
 

@@ -3,7 +3,12 @@
 import type { LinkMode } from '../../ports/link-mode.ts';
 import type { BulkLink, CodecPolicy } from '../../ports/transport.ts';
 import type { PathSample } from '../../protocols/link/mode-path.ts';
-import { BottleneckWatch, planSend, type SendQuestion } from '../../protocols/link/send-policy.ts';
+import {
+  BottleneckWatch,
+  type LinkLimit,
+  planSend,
+  type SendQuestion,
+} from '../../protocols/link/send-policy.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinksOptions } from './spawn.ts';
 
@@ -12,6 +17,8 @@ import type { LinksOptions } from './spawn.ts';
  * policy would need seconds to find that out.
  */
 const FOR_SLOW_NETWORK: CodecPolicy = { kind: 'mixed' };
+/** A separate object, by which the link knows why it compresses. */
+const FOR_LOW_LIMIT: CodecPolicy = { ...FOR_SLOW_NETWORK };
 
 export class LinkCodec {
   readonly #links: LinksOptions;
@@ -34,6 +41,14 @@ export class LinkCodec {
     bulk.setCodecPolicy(codec);
     const fields = { peer: this.#peer, bytes: question.bytes, like };
     context.effect(() => this.#links.log?.(fields, `chose the encoding of a transfer: ${reason}`));
+  }
+
+  /** Called with each sample too, because a change of mode resets the codec. A pinned mode wins. */
+  followLimit(bulk: BulkLink, { compresses }: LinkLimit, policy: LinkMode | 'auto'): void {
+    const isWanted = compresses === true && policy === 'auto';
+    const codec = bulk.codecPolicy();
+    if (isWanted && codec.kind === 'raw') bulk.setCodecPolicy(FOR_LOW_LIMIT);
+    if (!isWanted && codec === FOR_LOW_LIMIT) bulk.setCodecPolicy({ kind: 'raw' });
   }
 
   /** A near network can still be slower than compression, as at 1 Gbit/s. */

@@ -109,6 +109,7 @@ export class Link {
         if (!this.#session.ping(context.nowUs())) this.#fail(deaf(this.#peer), context);
         return;
       case 'setMaxBandwidth':
+        this.#modes.setLimit(message);
         return this.#bulk.setMaxBandwidth(message.bytesPerSec);
       case 'press': {
         const outcome = this.#press(message.what, message.migrationId, context);

@@ -20,6 +20,7 @@ import {
   type ModeSwitchEffect,
   type ModeSwitchInput,
 } from '../../protocols/link/mode-switch.ts';
+import type { LinkLimit } from '../../protocols/link/send-policy.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
 import { LinkCodec } from './link-codec.ts';
@@ -72,7 +73,7 @@ export class LinkModes {
   #carrying: Carrying | null = null;
   #peer: ModeView | null = null;
   #told: string | null = null;
-  #limit = 0;
+  #limit: LinkLimit = { bytesPerSec: 0 };
   #decidedUs = 0;
   #detectedMs: number | null = null;
   #change: LinkModeChange | null = null;
@@ -98,8 +99,9 @@ export class LinkModes {
     return this.#settings;
   }
 
-  set limitBytesPerSec(bytesPerSec: number) {
-    this.#limit = bytesPerSec;
+  setLimit(limit: LinkLimit): void {
+    this.#limit = limit;
+    if (this.#carrying !== null) this.#codec.followLimit(this.#carrying.bulk, limit, this.#policy);
   }
 
   /** Applies the current mode's settings to a new bulk link. */
@@ -176,8 +178,8 @@ export class LinkModes {
   #sample({ bulk, takePingUs }: Carrying, context: LinkContext): void {
     const nowUs = context.nowUs();
     const facts = bulk.pathFacts();
-    const pingUs = takePingUs();
-    const sample = this.#meter.sample({ nowUs, facts, pingUs, limitBytesPerSec: this.#limit });
+    const limitBytesPerSec = this.#limit.bytesPerSec;
+    const sample = this.#meter.sample({ nowUs, facts, pingUs: takePingUs(), limitBytesPerSec });
     // On a slow path, even busy streams may go a whole interval without an acknowledgement.
     const isIdle =
       sample !== null && sample.bytesPerSec.least === null && sample.lossShare === null;
@@ -186,6 +188,7 @@ export class LinkModes {
     if (sample === null) return;
     this.#judge.add(sample);
     this.#tuneChunks(bulk, sample);
+    this.#codec.followLimit(bulk, this.#limit, this.#policy);
     if (this.#policy === 'auto') this.#codec.sampled(bulk, sample, context);
     if (this.#options.dials) this.#consider(context);
     else this.#tellView(context);

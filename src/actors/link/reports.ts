@@ -5,6 +5,7 @@
 import type { dwcp } from '#wire';
 import type { LinkMode, LinkModeChange } from '../../api.ts';
 import type { BulkLink } from '../../ports/transport.ts';
+import type { LinkLimit } from '../../protocols/link/send-policy.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 
@@ -40,7 +41,7 @@ export type LinkReport =
  */
 export type LinkCommand =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
-  | { readonly type: 'setMaxBandwidth'; readonly bytesPerSec: number }
+  | ({ readonly type: 'setMaxBandwidth' } & LinkLimit)
   /**
    * Pings the peer. `onHeard` runs when the next frame arrives, or never if the link drops first.
    */

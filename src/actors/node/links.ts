@@ -1,6 +1,7 @@
 /** The links that are up, by peer. */
 import type { dwcp } from '#wire';
 import type { LinkMode } from '../../api.ts';
+import type { LinkLimit } from '../../protocols/link/send-policy.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { SessionLink } from '../migration/shell.ts';
@@ -54,7 +55,7 @@ export class LinkTable {
     this.#links.get(peer)?.link.tell({ type: 'setMode', policy });
   }
 
-  setMaxBandwidth(peer: string, bytesPerSec: number): void {
-    this.#links.get(peer)?.link.tell({ type: 'setMaxBandwidth', bytesPerSec });
+  setMaxBandwidth(peer: string, limit: LinkLimit): void {
+    this.#links.get(peer)?.link.tell({ type: 'setMaxBandwidth', ...limit });
   }
 }

@@ -4,6 +4,7 @@
  */
 import type { PeerForecast } from '../../ports/placement.ts';
 import type { LinkRate } from '../../protocols/placement/cluster.ts';
+import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeView } from '../view/view.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
@@ -71,9 +72,4 @@ export class LinkRates {
       return [{ peer, bytesPerSec, lowBytesPerSec: Math.min(low, bytesPerSec), basis }];
     });
   }
-}
-
-/** The stricter of two bandwidth limits in bytes per second, where 0 means unlimited. */
-export function lowestLimit(one: number, other: number): number {
-  return Math.min(one || other, other || one);
 }

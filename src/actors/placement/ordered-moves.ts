@@ -16,10 +16,10 @@ import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import { newMigrationId } from '../ids.ts';
 import { differenceIn } from '../migration/comparison.ts';
+import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../view/view.ts';
 import { faultOf } from '../view/view.ts';
-import { lowestLimit } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
 export type MigrationEnded = Extract<OrderInput, { readonly type: 'ended' }>;

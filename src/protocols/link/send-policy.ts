@@ -7,6 +7,13 @@ import type { CodecPolicy } from '../../ports/transport.ts';
 import { assert } from '../../util/assert.ts';
 import type { Bounds } from './mode-path.ts';
 
+export interface LinkLimit {
+  /** 0 is unlimited. */
+  readonly bytesPerSec: number;
+  /** A limit hides the network's rate, so whoever sets it says whether to compress. */
+  readonly compresses?: boolean;
+}
+
 export interface SendQuestion {
   readonly bytes: number;
   /** The path's rate; null while unknown. */
@@ -60,6 +67,11 @@ function ms(seconds: number): string {
 const COMPRESS_BELOW_BYTES_PER_SEC = ENCODE_BYTES_PER_SEC / 2;
 /** A network's limit is steady. A busy host can look like a slow network too, but its rate jumps. */
 const STEADY_SHARE = 0.2;
+
+/** Whether compression delivers more than this bandwidth limit lets through. */
+export function isLowLimit(bytesPerSec: number): boolean {
+  return bytesPerSec > 0 && bytesPerSec < COMPRESS_BELOW_BYTES_PER_SEC;
+}
 
 /** Notices a network that limits a transfer to less than compression would deliver. */
 export class BottleneckWatch {

@@ -191,3 +191,16 @@ onWorld('a near link compresses while 1 Gbit/s is its limit, and starts raw agai
   world.run(SECOND_US);
   assert.equal(bulk.codecPolicy().kind, 'raw');
 });
+
+onWorld('a link compresses while its limit says so, unless its mode is pinned', (world) => {
+  const [a] = startBoth(world);
+  const { bulk, link } = ups(a).at(-1) ?? assert.fail('the link is up');
+  const codecUnder = (compresses: boolean) => {
+    link.tell({ type: 'setMaxBandwidth', bytesPerSec: 30e6, compresses });
+    world.run(SECOND_US);
+    return bulk.codecPolicy().kind;
+  };
+  assert.deepEqual([true, false, true].map(codecUnder), ['mixed', 'raw', 'mixed']);
+  force(a, 'datacenter');
+  assert.equal(codecUnder(true), 'raw');
+});

@@ -14,6 +14,7 @@ interface Wire {
   readonly table: BandwidthTable;
   /** The last bandwidth limit set on each peer's link. Absent if none was set. */
   readonly rates: Map<string, number>;
+  readonly compresses: Map<string, boolean | undefined>;
   up(peer: string, bulk?: BulkLink): void;
 }
 
@@ -21,20 +22,23 @@ function wire(defaultBytesPerSec: number = 0): Wire {
   const view = new NodeView();
   const links = new LinkTable(view);
   const rates = new Map<string, number>();
+  const compresses: Wire['compresses'] = new Map();
   const table = new BandwidthTable(view, links, defaultBytesPerSec);
   const up = (peer: string, bulk: BulkLink = {} as BulkLink): void => {
     const link: ActorRef<LinkCommand> = {
       path: `/link-${peer}`,
       incarnation: 1,
       tell: (command) => {
-        if (command.type === 'setMaxBandwidth') rates.set(peer, command.bytesPerSec);
+        if (command.type !== 'setMaxBandwidth') return 'accepted';
+        rates.set(peer, command.bytesPerSec);
+        compresses.set(peer, command.compresses);
         return 'accepted';
       },
     };
     links.up({ type: 'linkUp', peer, bulk, link, peerRestarted: false, features: [] });
     table.apply(peer);
   };
-  return { view, table, rates, up };
+  return { view, table, rates, compresses, up };
 }
 
 test('a limit of a migration holds while it runs, changes at once, and ends with it', () => {
@@ -109,4 +113,31 @@ test('the CPU limit holds the links that send, and leaves an idle one room to be
   assert.deepEqual([rates.get('b'), rates.get('c')], [250e6, 250e6]);
   table.setMigration('m1', 'b', 100e6);
   assert.equal(rates.get('b'), 100e6);
+});
+
+test('a migration that starts under a low limit is compressed whenever the limit is low', () => {
+  const { table, compresses, up } = wire();
+  up('b');
+  table.setCpuCap('b', 50e6);
+  const under = (bytesPerSec: number) => {
+    table.setMigration('m1', 'b', bytesPerSec);
+    return compresses.get('b');
+  };
+  assert.deepEqual([30e6, 500e6, 0, 30e6].map(under), [true, false, false, true]);
+  table.forget('m1');
+  assert.equal(compresses.get('b'), false);
+});
+
+test('a low limit makes no copy start over', () => {
+  const { table, compresses, up } = wire();
+  up('b');
+  table.setMigration('m1', 'b', 0);
+  table.setMigration('m1', 'b', 30e6);
+  table.setMigration('m2', 'b', 30e6);
+  assert.equal(compresses.get('b'), false);
+  table.forget('m1');
+  assert.equal(compresses.get('b'), false);
+  table.forget('m2');
+  table.setMigration('m3', 'b', 30e6);
+  assert.equal(compresses.get('b'), true);
 });

@@ -32,6 +32,8 @@ async function withSnapshots(lab: LibvirtCluster): Promise<void> {
 
   await lab.dwcp('a', 'migrate', 'vm1', '--to', 'b', '--check');
   assert.equal(await a.virsh(list), before);
+  // Compressed, this guest would arrive before its migration is cancelled.
+  await lab.client('a').setLinkMode('b', 'datacenter');
   let id = '';
   const moving = lab
     .client('a')

@@ -212,6 +212,8 @@ test('all hosts of Debian 12 go down at once, amid a migration and a broken conf
       await b.sh(
         'dwcp vm define deaf -- -accel tcg -m 64M -nodefaults -display none && dwcp vm start deaf --on b',
       );
+      // Compressed, this guest would arrive before its migration is cancelled.
+      await lab.client('a').setLinkMode('b', 'datacenter');
       await a.sh('systemd-run dwcp migrate moving --to b --max-bandwidth 8KiB/s');
       await until(
         async () => /moving/.test(await lab.dwcp('b', 'migrations')),

@@ -25,6 +25,8 @@ test('no migration deletes a TPM state, however it ends', async () => {
     };
 
     await watching(b, 'a cancelled migration', async () => {
+      // Compressed, this guest would arrive before its migration is cancelled.
+      await lab.client('a').setLinkMode('b', 'datacenter');
       let id = '';
       const slow = { to: 'b', maxBandwidth: 65_536 };
       const moving = lab.client('a').migrate('vm1', slow, ({ phase, migrationId }) => {
