@@ -61,6 +61,8 @@ import {
 } from './plan-wire.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
+/** A start has several steps, such as a trial of QEMU, and the agent allows each up to 25 s. */
+const START_WITHIN_MS = 120_000;
 /**
  * The size limit of a reply. gRPC's default of 4 MiB is too small: VM definitions alone may take 8
  * MiB, and lists grow with the cluster.
@@ -219,7 +221,7 @@ export class AdminClient {
 
   /** Resolves with the host on which the VM was started. */
   async startVm(vm: string, host = ''): Promise<string> {
-    return (await this.#call(adminMethods.startVm, { vm, host })).host;
+    return (await this.#call(adminMethods.startVm, { vm, host }, START_WITHIN_MS)).host;
   }
 
   async stopVm(vm: string, force = false, alreadyOff = false): Promise<string> {
@@ -331,9 +333,10 @@ export class AdminClient {
   #call<Q extends MessageClass, A extends MessageClass>(
     method: AdminMethod<Q, A>,
     request: Parameters<Q['encode']>[0],
+    withinMs: number = ANSWER_WITHIN_MS,
   ): Promise<ReturnType<A['decode']>> {
     const { path, requestSerialize, responseDeserialize } = method;
-    const deadline = Date.now() + ANSWER_WITHIN_MS;
+    const deadline = Date.now() + withinMs;
     return new Promise((resolve, reject) => {
       this.#client.makeUnaryRequest<Parameters<Q['encode']>[0], ReturnType<A['decode']>>(
         path,
