@@ -10,5 +10,7 @@ if (
 ) {
   (await import(setup)).setUpIfTouched();
 }
-const { main } = await import('../dist/src/cli/main.js');
+// The bundle starts faster, but these commands share modules with code that is not in it.
+const needsModules = ['sim', 'bench', 'demo'].includes(process.argv[2]);
+const { main } = await import(needsModules ? '../dist/src/cli/main.js' : '../dist/bundle/main.js');
 await main(process.argv.slice(2));

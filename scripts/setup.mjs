@@ -23,6 +23,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const stamps = join(root, 'build', 'stamps');
 const ADDON = 'native/build/Release/dwcp.node';
 const WIRE = 'scripts/wire.mjs';
+const BUNDLE = 'scripts/bundle.mjs';
 
 const header = (name) => `echo '#include <${name}>' | g++ -E -x c++ - > /dev/null`;
 const BUILD_TOOLS = [
@@ -103,13 +104,13 @@ const LIBVIRT_TOOLS = [
 const LINTIAN = [{ name: 'lintian' }];
 
 const COMPILED = ['src', 'sim', 'bench', 'test', 'examples', 'tsconfig.json', 'proto'];
-const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src'];
+const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src', 'dist/bundle'];
 
 /** The quick check that runs before each command: compares file times only, and runs the full setup if any input is newer. */
 export function setUpIfTouched() {
   const stamp = join(stamps, 'untouched');
   const begun = new Date();
-  const inputs = [...COMPILED, 'native', 'package-lock.json', 'scripts/setup.mjs', WIRE];
+  const inputs = [...COMPILED, 'native', 'package-lock.json', 'scripts/setup.mjs', WIRE, BUNDLE];
   const isSetUp = [stamp, ...OUTPUTS.map((path) => join(root, path))].every(existsSync);
   if (isSetUp && !wasTouched(inputs, statSync(stamp).mtimeMs)) return;
   setUp();
@@ -182,6 +183,8 @@ export function setUp({
   // Nothing can be fetched from inside the lab, so the guests of the demo are built too.
   if (kvm) fetchGuests(['kvm-lab', 'kvm-reader', 'counter']);
   step('TypeScript', COMPILED, 'dist/src', () => run(packageBin('tsc'), ['-p', '.']));
+  const bundled = ['src', 'tsconfig.json', 'package-lock.json', BUNDLE];
+  step('bundle', bundled, 'dist/bundle/main.js', () => run(process.execPath, [BUNDLE]));
 }
 
 /**

@@ -69,6 +69,8 @@ const skips = join(folder, 'skips');
 const limitMs = files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/apparmor)/.test(path))
   ? 3_600_000
   : 1_200_000;
+// Node 20 parses these at the start of every process, and no quick test downloads with Node.
+if (isQuick) delete process.env['NODE_EXTRA_CA_CERTS'];
 const result = spawnSync(
   process.execPath,
   // The timeout ends a failed test file that left sockets open, which would otherwise hang CI.

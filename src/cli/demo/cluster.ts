@@ -218,7 +218,10 @@ interface Spawn {
 
 function spawnAgent({ program, prefix, config, flags, environment }: Spawn): Agent {
   // The operator's DWCP_ variables are dropped, because they would override the demo's configuration.
-  const clean = Object.entries(process.env).filter(([name]) => !name.startsWith('DWCP_'));
+  // An agent trusts only its cluster's CA, and Node 20 would parse the extra ones at every start.
+  const clean = Object.entries(process.env).filter(
+    ([name]) => !name.startsWith('DWCP_') && name !== 'NODE_EXTRA_CA_CERTS',
+  );
   const args = ['agent', '--json', '--config', config, ...flags];
   const command = [...prefix, process.execPath, program, ...args];
   const [first = process.execPath, ...rest] = command;

@@ -17,6 +17,6 @@ await labCommand({
   bootsMax: 1,
   setUp: 'ip link set lo up',
   // The checkout was built outside, and nothing can be fetched from inside.
-  environment: { LAB_NFS_TOOLS: tools, DWCP_NO_SETUP: '1' },
+  environment: { LAB_NFS_TOOLS: tools, DWCP_NO_SETUP: '1', NODE_EXTRA_CA_CERTS: '' },
   defaultLimitSec: 3600,
 });
