@@ -17,6 +17,17 @@ const FAILED_STATUS = 125;
 const USAGE_STATUS = 2;
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
+/**
+ * Five-level paging, byte-wise string copies (ERMS) and SMAP are all slow to emulate. With a second
+ * processor, QEMU 7.2 sometimes aborts during the boot.
+ */
+export const ONE_PROCESSOR: readonly string[] = [
+  '-cpu',
+  'max,la57=off,erms=off,smap=off',
+  '-smp',
+  '1',
+];
+
 export interface Lab extends Pick<Machine, 'hardware' | 'bootsMax'> {
   /** As in `npm run lab:NAME`. */
   readonly name: string;
@@ -81,6 +92,8 @@ async function run(lab: Lab): Promise<number> {
   const environment = Object.fromEntries(
     Object.entries(process.env).filter((each): each is [string, string] => each[1] !== undefined),
   );
+  // The lab reaches no server, and Node 20 would parse these at the start of every process.
+  delete environment['NODE_EXTRA_CA_CERTS'];
   const guest = runInGuest(machineOf(lab, wish.memoryMib), {
     directory: checkout,
     exchange: wish.exchange,

@@ -3,7 +3,7 @@
  * AMD's SVM with nested paging, and Debian's kernel runs its real kvm_amd on that. $LAB_SLOW_DISK is an empty block
  * device whose reads are throttled.
  */
-import { labCommand } from '../emulated/command.ts';
+import { labCommand, ONE_PROCESSOR } from '../emulated/command.ts';
 
 const SLOW_DISK_BYTES = 8 * 2 ** 20;
 const SLOW_READ_BYTES_PER_SEC = 512 * 2 ** 10;
@@ -18,8 +18,7 @@ await labCommand({
   name: 'kvm',
   guest: 'kvm-lab',
   hardware: [
-    // Five-level paging would only add a step to every emulated page walk.
-    ...['-cpu', 'max,la57=off', '-smp', '1'],
+    ...ONE_PROCESSOR,
     ...['-drive', SLOW_DISK.join(','), '-device', 'virtio-blk-pci,drive=slow'],
   ],
   bootsMax: 1,

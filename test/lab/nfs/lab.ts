@@ -1,7 +1,7 @@
 /** Runs a command on an emulated host whose kernel has NFS. $LAB_NFS_TOOLS has the server's programs. */
 import { execFileSync } from 'node:child_process';
 import { checkout } from '../../../bench/harness.ts';
-import { labCommand } from '../emulated/command.ts';
+import { labCommand, ONE_PROCESSOR } from '../emulated/command.ts';
 
 const FETCH = `import { fetched } from './scripts/debian-packages.mjs';
   console.log(fetched('nfs', 'nfs-kernel-server', ['nfs-common'], 'The NFS lab needs it.'));`;
@@ -13,10 +13,10 @@ const tools = execFileSync(process.execPath, ['--input-type=module', '--eval', F
 await labCommand({
   name: 'nfs',
   guest: 'nfs-lab',
-  hardware: ['-cpu', 'max,la57=off', '-smp', '2'],
+  hardware: ONE_PROCESSOR,
   bootsMax: 1,
   setUp: 'ip link set lo up',
   // The checkout was built outside, and nothing can be fetched from inside.
-  environment: { LAB_NFS_TOOLS: tools, DWCP_NO_SETUP: '1', NODE_EXTRA_CA_CERTS: '' },
+  environment: { LAB_NFS_TOOLS: tools, DWCP_NO_SETUP: '1' },
   defaultLimitSec: 3600,
 });
