@@ -151,7 +151,12 @@
     {
       'target_name': 'dwcp-inject',
       'type': 'executable',
-      'sources': ['inject/injected_calls.cc', 'inject/main.cc', 'memory/tracking/process_hold.cc'],
+      'sources': [
+        'inject/injected_calls.cc',
+        'inject/main.cc',
+        'inject/target_cgroup.cc',
+        'memory/tracking/process_hold.cc',
+      ],
       'cflags_cc!': ['-fno-exceptions'],
       'ldflags': ['-static-libstdc++', '-static-libgcc'],
     },

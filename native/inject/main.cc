@@ -2,10 +2,12 @@
 //
 // While a call is injected, the process has foreign registers and is being single-stepped. If its
 // tracer died then, the process would die too. So the tracer is this program and not the agent: it
-// runs in a session of its own with all signals blocked, and it finishes even if the agent is gone.
+// runs in a session of its own and in the cgroup of that process, with all signals blocked, and it
+// finishes even if the agent is gone.
 #include <fcntl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -17,6 +19,7 @@
 #include "engine/send_descriptor.h"
 #include "inject/injected_calls.h"
 #include "inject/reply.h"
+#include "inject/target_cgroup.h"
 
 namespace dwcp {
 namespace {
@@ -61,6 +64,11 @@ int main(int count, char** arguments) {
     std::fprintf(stderr, "usage: dwcp-inject PID (the agent runs this program by itself)\n");
     return 2;
   }
+  const pid_t tracer = dwcp::ForkIntoCgroupOf(pid);
+  int status = 0;
+  if (tracer > 0 && waitpid(tracer, &status, 0) > 0 && WIFEXITED(status))
+    return WEXITSTATUS(status);
+  // This is the child, or a parent whose child could not run.
   dwcp::InjectReply reply{};
   int fd = -1;
   try {

@@ -3,14 +3,17 @@
  * survive.
  */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { groupOf, rootOfGroups } from '../../src/hypervisors/control-group.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 
+const INJECT = 'native/build/Release/dwcp-inject';
 const MEMORY = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 
 /** Creates a cgroup. Returns null if this user lacks permission, as in most containers. */
@@ -66,6 +69,28 @@ test('guests outlive the whole control group of their agent, and its next life f
     await cluster?.stop();
     await until(async () => removed(group), 'the group is empty');
   }
+});
+
+test("the tracer of a VM outlives the agent's control group", { skip }, async (t) => {
+  const [ofAgent, ofVm] = [makeGroup() ?? assert.fail(), makeGroup() ?? assert.fail()];
+  t.after(async () => {
+    for (const each of [ofAgent, ofVm]) {
+      writeFileSync(join(each, 'cgroup.kill'), '1');
+      await until(() => removed(each), 'the group is empty');
+    }
+  });
+  const vm = spawn('sleep', ['600']);
+  writeFileSync(join(ofVm, 'cgroup.procs'), `${vm.pid}`);
+  // The frozen group holds the tracer until the agent's group has been killed.
+  writeFileSync(join(ofVm, 'cgroup.freeze'), '1');
+  const command = `echo $$ > ${ofAgent}/cgroup.procs && exec "$0" ${vm.pid} 0>&1`;
+  const reply = buffer(spawn('sh', ['-c', command, INJECT]).stdout);
+  const members = () => readFileSync(join(ofVm, 'cgroup.procs'), 'utf8').trim().split('\n');
+  await until(() => members().length === 2, "the tracer is in the VM's group");
+  writeFileSync(join(ofAgent, 'cgroup.kill'), '1');
+  writeFileSync(join(ofVm, 'cgroup.freeze'), '0');
+  assert.equal((await reply).readInt32LE(0), 0, 'the reply has no errno');
+  assert.ok(members().includes(`${vm.pid}`));
 });
 
 function removed(path: string): boolean {
