@@ -17,7 +17,8 @@ class PacingBucket {
   uint64_t WaitUs(uint64_t now_us) {
     if (bytes_per_sec_ == 0) return 0;
     const double rate = static_cast<double>(bytes_per_sec_) / 1e6;
-    const double burst = rate * 20000 + 65536;
+    // Makes up for late timers. Under a low limit, 64 KiB would be seconds of traffic.
+    const double burst = rate * 20000 + std::min(65536.0, rate * 80000);
     tokens_ = std::min(burst, tokens_ + static_cast<double>(now_us - last_us_) * rate);
     last_us_ = now_us;
     return tokens_ >= 0 ? 0 : static_cast<uint64_t>(-tokens_ / rate) + 1;
