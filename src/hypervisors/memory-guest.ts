@@ -13,7 +13,14 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../ports/hypervisor.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  outcomeOf,
+  succeeded,
+} from '../util/errors.ts';
 import { accept } from '../util/input/form.ts';
 import { type Range, real, whole } from '../util/input/number.ts';
 import { leaveOurGroup } from './control-group.ts';
@@ -30,7 +37,7 @@ import {
 } from './memory/guest-files.ts';
 import { PAGE_BYTES } from './memory/memory.ts';
 import { openFrozenGuest, openGuest } from './memory/process.ts';
-import { allThreadsStopped, isAlive, kill, readStartTicks } from './process-fence.ts';
+import { allThreadsStopped, identifyProcess, isAlive, kill } from './process-fence.ts';
 
 // The path is relative to dist/src/hypervisors.
 const BINARY = fileURLToPath(new URL('../../../native/build/Release/dwcp-guest', import.meta.url));
@@ -139,8 +146,12 @@ class MemoryHypervisor implements Hypervisor {
     // Compare file names only, because a previous agent may have used another path to the
     // directory.
     const kept = new Set([...keep].map((path) => basename(path)));
-    const all = [...listGuestFiles(this.#dataDir), ...listUnfiledGuests(this.#dataDir)];
-    const orphans = all.filter(
+    const all = outcomeOf(() => [
+      ...listGuestFiles(this.#dataDir),
+      ...listUnfiledGuests(this.#dataDir),
+    ]);
+    if (!all.ok) return void setImmediate(done, all);
+    const orphans = all.value.filter(
       (guest) => !kept.has(basename(guest.socketPath)) && !(guest.isProtected && isAlive(guest)),
     );
     let left = orphans.length;
@@ -152,8 +163,11 @@ class MemoryHypervisor implements Hypervisor {
     }
     for (const orphan of orphans) {
       kill(orphan, (outcome) => {
-        if (outcome.ok) removed.push(orphan.socketPath);
-        removeGuestFiles(orphan.socketPath);
+        // A process that has not exited keeps its files, so that the next search finds it.
+        if (outcome.ok) {
+          removed.push(orphan.socketPath);
+          removeGuestFiles(orphan.socketPath);
+        }
         left -= 1;
         if (left === 0) finish();
       });
@@ -222,14 +236,15 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
   });
   const { name } = options;
   const { pid } = child;
-  const startTicks = pid === undefined ? null : readStartTicks(pid);
-  if (pid !== undefined && startTicks !== null) {
-    const noted = note(socketPath, { name, pid, startTicks, process: null });
-    if (!noted.ok) {
-      child.kill('SIGKILL');
-      setImmediate(() => done(noted));
-      return;
-    }
+  const found = outcomeOf(() => (pid === undefined ? null : identifyProcess(pid)));
+  const recorded =
+    found.ok && found.value !== null
+      ? note(socketPath, { name, ...found.value, process: null })
+      : found;
+  if (!recorded.ok) {
+    child.kill('SIGKILL');
+    setImmediate(() => done(recorded));
+    return;
   }
   const open = (): void =>
     openGuest(

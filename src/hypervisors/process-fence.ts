@@ -17,10 +17,9 @@ const POLL_INTERVAL_MS = 1;
 const CEPH_THREAD =
   /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
 
-/** The start time of a process. Null if it is gone, a zombie, or cannot be read. */
+/** The start time of a process. Null if it is gone or a zombie. Throws as `identifyProcess` does. */
 export function readStartTicks(pid: number): number | null {
-  const found = lookUp(pid);
-  return typeof found === 'number' ? found : null;
+  return identifyProcess(pid)?.startTicks ?? null;
 }
 
 /** Null only if the kernel says that the process is gone. Throws if it gives no answer. */

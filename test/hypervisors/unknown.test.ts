@@ -56,7 +56,7 @@ test('an agent without a free descriptor does not take a process for gone', () =
   assert.equal(String(execFileSync('sh', [...limited, process.execPath, program])), 'true');
 });
 
-test('an image or a domain that cannot be read is not taken for missing', (t) => {
+test('an image, a domain or a process that cannot be read is not taken for missing', (t) => {
   const fail = () => {
     throw Object.assign(new Error(), { code: 'EIO' });
   };
@@ -68,6 +68,7 @@ test('an image or a domain that cannot be read is not taken for missing', (t) =>
   try {
     assert.throws(() => inspectImage(image), { errno: 'EIO' });
     assert.throws(() => findQemu(socket, 'db'), { errno: 'EIO' });
+    assert.throws(() => readStartTicks(process.pid), /cannot tell/);
   } finally {
     t.mock.restoreAll();
     syncBuiltinESMExports();

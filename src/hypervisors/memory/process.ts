@@ -2,7 +2,7 @@
 import { createTracker } from '../../native.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
 import * as fence from '../process-fence.ts';
 import {
   acknowledgedSchema,
@@ -66,9 +66,11 @@ function nativeProcess(
   };
 }
 
+type ExpectedGuest = Pick<GuestReference, 'name' | 'socketPath'> & { readonly startTicks?: number };
+
 /** Connects to a guest process. Fails with `ERR_DWCP_GUEST_UNKNOWN` if another process answers. */
 export function openGuest(
-  reference: Pick<GuestReference, 'name' | 'socketPath'> & { readonly startTicks?: number },
+  reference: ExpectedGuest,
   isPossible: () => boolean,
   done: Completion<NativeMemoryGuest>,
 ): void {
@@ -76,27 +78,27 @@ export function openGuest(
     if (!connected.ok) return done(connected);
     const control = connected.value;
     control.ask('describe', descriptionSchema, (outcome) => {
-      const startTicks = outcome.ok ? fence.readStartTicks(outcome.value.pid) : null;
-      const isOther = reference.startTicks !== undefined && reference.startTicks !== startTicks;
-      if (!outcome.ok || startTicks === null || isOther) {
-        control.close();
-        if (!outcome.ok) return done(outcome);
-        return done(
-          failed(
-            new DwcpError(
-              'ERR_DWCP_GUEST_UNKNOWN',
-              `cannot reconnect to the VM's process: another process answers at ${reference.socketPath}`,
-              { hint: 'The original guest has ended. Start it again.' },
-            ),
-          ),
-        );
-      }
-      const { name, socketPath } = reference;
-      const { pid } = outcome.value;
-      const found: GuestReference = { kind: 'memory', name, pid, startTicks, socketPath };
-      done(succeeded(new NativeMemoryGuest(found, outcome.value, control)));
+      const opened = outcome.ok
+        ? outcomeOf(
+            () =>
+              new NativeMemoryGuest(identify(reference, outcome.value.pid), outcome.value, control),
+          )
+        : outcome;
+      if (!opened.ok) control.close();
+      done(opened);
     });
   });
+}
+
+function identify({ name, socketPath, startTicks }: ExpectedGuest, pid: number): GuestReference {
+  const found = fence.identifyProcess(pid);
+  if (found !== null && (startTicks === undefined || startTicks === found.startTicks))
+    return { kind: 'memory', name, ...found, socketPath };
+  throw new DwcpError(
+    'ERR_DWCP_GUEST_UNKNOWN',
+    `cannot reconnect to the VM's process: another process answers at ${socketPath}`,
+    { hint: 'The original guest has ended. Start it again.' },
+  );
 }
 
 /**

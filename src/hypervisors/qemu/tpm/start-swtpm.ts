@@ -85,10 +85,10 @@ export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> 
   let failure = '';
   child.on('error', ({ message }) => (failure = message)).unref();
   const { pid = 0 } = child;
-  const process = { pid, startTicks: readStartTicks(pid) ?? 0 };
   const own: OwnSwtpm = { isShared, hasMadeDirectory };
   const settings = { version: state.version, statePath: state.path, keys: [] };
   try {
+    const process = { pid, startTicks: readStartTicks(pid) ?? 0 };
     writeTpmRecord(runDirectory, { ...settings, handsOverLock: false, process, own });
     if (pid !== 0) await new Promise<void>((done) => leaveOurGroup(pid, done));
     const condition = { holds: () => isListening(socket), isPossible: () => isAlive(process) };
