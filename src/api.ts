@@ -97,7 +97,7 @@ export interface DwcpNode extends AsyncDisposable {
    * with `group.join`.
    */
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
-  /** Warnings for the operator: credentials that expire within 30 days, and failing fence agents. */
+  /** Warnings for the operator: credentials that expire within 30 days, failing fence agents, and VMs that ignore a stop. */
   warnings(): readonly string[];
   /** What this host lacks for running its VMs: libvirt's hook, a mount, or control of a VM's process. */
   hostProblems?(): readonly string[];

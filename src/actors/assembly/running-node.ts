@@ -40,7 +40,7 @@ import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { missedRecovery } from '../../protocols/recovery/record.ts';
-import { waitingVms } from '../../protocols/vms/restart/wanted.ts';
+import { unfinishedStops, waitingVms } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { type CallOptions, OpenCalls } from '../../util/open-calls.ts';
@@ -213,7 +213,12 @@ export class RunningNode implements DwcpNode {
   }
 
   warnings(): readonly string[] {
-    return [...this.#parts.identity.warnings(), ...this.#node.view.fenceWarnings.values()];
+    const { vms, view } = this.#node;
+    return [
+      ...this.#parts.identity.warnings(),
+      ...view.fenceWarnings.values(),
+      ...unfinishedStops(vms.known),
+    ];
   }
 
   waitingVms(): readonly WaitingVm[] {

@@ -10,7 +10,11 @@ import { Define } from '../../../src/protocols/vms/define.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
 import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
-import { isRestartWanted, waitingVms } from '../../../src/protocols/vms/restart/wanted.ts';
+import {
+  isRestartWanted,
+  unfinishedStops,
+  waitingVms,
+} from '../../../src/protocols/vms/restart/wanted.ts';
 import { procedureFor } from '../../../src/protocols/vms/serve.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import { Takeover } from '../../../src/protocols/vms/takeover.ts';
@@ -214,4 +218,25 @@ test('autostart is refused while a host may run an older release', () => {
   const define = new Define('x', SPEC, new Scene().known, true);
   define.step(BEGIN);
   assert.equal(shown(define.step(DONE)), 'ERR_DWCP_UNSUPPORTED');
+});
+
+test('a VM that did not resume after its migration is shown by its destination', (t) => {
+  const scene = ended('stopped', 'b');
+  const { log } = scene;
+  const epoch = log.apply({ type: 'register', vm: 'x', host: 'b' }).vm?.epoch ?? assert.fail();
+  const migration = { vm: 'x', epoch, migrationId: 'm' };
+  assert.ok(log.apply({ type: 'ran', vm: 'x', host: 'b', epoch, images: [] }).ok);
+  assert.ok(log.apply({ type: 'prepare', ...migration, from: 'b', to: 'a' }).ok);
+  assert.ok(log.apply({ type: 'commit', ...migration, host: 'a' }).ok);
+  assert.match(waitsFor(scene), /no process on a .* whether b has a frozen copy/);
+  t.mock.method(scene.known.domains, 'isMigrating', () => true);
+  assert.equal(waitsFor(scene), '');
+});
+
+test('a guest that ignores a stop gets a warning, but the next run of a stopped VM does not', () => {
+  const scene = Object.assign(ended('stopped'), { processes: ['x'] });
+  const { vm } = scene.log.apply({ type: 'register', vm: 'x', host: 'a' });
+  assert.deepEqual(unfinishedStops(scene.known), []);
+  assert.ok(report(scene, vm?.epoch ?? 0, 'stopped'));
+  assert.match(unfinishedStops(scene.known).join(), /^x was asked to stop but still runs/);
 });

@@ -1,6 +1,7 @@
 /** Which VMs should run and do not, and which of those dwcp may start by itself. */
 import type { WaitingVm } from '../../../ports/vms.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import type { VmOwnership } from '../../ownership/types.ts';
 import { type Ending, isCurrent, type RunEnd, supersedes } from '../../ownership/wanted.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
@@ -87,14 +88,7 @@ function whyOff(
   const start = `dwcp vm start ${shellQuote(vm)}`;
   if (end?.ending === 'stopped') return null;
   if (obstacle !== null && (end !== null || dead.has(entry?.owner ?? ''))) return obstacle;
-  if (end === null) {
-    const isClaimed = entry?.by.type === 'claimed' && entry.by.operator === 'fencing';
-    const hasNotRun =
-      isClaimed && (known.log().histories.get(vm)?.ranEpoch ?? entry.epoch) < entry.epoch;
-    return hasNotRun
-      ? `its failover to ${entry.owner} has not finished; if that lasts: ${start}`
-      : null;
-  }
+  if (end === null) return entry && whyNeverRan(entry, known);
   const cause = CAUSES[end.ending];
   if (cause === undefined) return null;
   const isCovered = RESTARTED.has(end.ending) && (known.hasAutostart(vm) || known.canFailOver(vm));
@@ -102,4 +96,25 @@ function whyOff(
     ? 'a restart follows'
     : `run "${start}", or "dwcp vm stop" to leave it off`;
   return `${cause} ${end.host}; ${next}`;
+}
+
+/** For a VM that has changed its owner, and has not run since. */
+function whyNeverRan({ vm, owner, epoch, by }: VmOwnership, known: HostKnowledge): string | null {
+  if ((known.log().histories.get(vm)?.ranEpoch ?? epoch) >= epoch) return null;
+  if (by.type === 'claimed' && by.operator === 'fencing')
+    return `its failover to ${owner} has not finished; if that lasts: dwcp vm start ${shellQuote(vm)}`;
+  // Only the destination can tell this from a switchover that is under way.
+  if (by.type === 'migrated' && owner === known.self && !known.domains.isMigrating(vm))
+    return `it has no process on ${owner} after its migration; see whether ${by.from} has a frozen copy: dwcp vm list --all`;
+  return null;
+}
+
+/** Warns of each VM on this host whose guest has not obeyed `vm stop`. */
+export function unfinishedStops(known: HostKnowledge): readonly string[] {
+  return [...known.log().wanted.ends.keys()]
+    .filter((vm) => known.hasProcess(vm) && isStopping(vm, known))
+    .map(
+      (vm) =>
+        `${vm} was asked to stop but still runs, and would not be restarted after a failure; end it with: dwcp vm stop ${shellQuote(vm)} --force`,
+    );
 }
