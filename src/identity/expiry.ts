@@ -22,9 +22,10 @@ export function expiriesOf({ identity, revocationList }: Held): readonly Expiry[
   ];
 }
 
-export function refusesPeers(held: Held, nowMs: number = Date.now()): boolean {
+export function refusesPeersWithin(held: Held, ms: number): boolean {
+  const thenMs = Date.now() + ms;
   return expiriesOf(held).some(
-    ({ credential, untilMs }) => untilMs <= nowMs && !(credential === 'crl' && held.isRenewed),
+    ({ credential, untilMs }) => untilMs <= thenMs && !(credential === 'crl' && held.isRenewed),
   );
 }
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { Credentials } from '../../identity/credentials.ts';
-import { refusesPeers } from '../../identity/expiry.ts';
+import { refusesPeersWithin } from '../../identity/expiry.ts';
 import { CertificateNotary } from '../../identity/notary.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HostFigures } from '../../ports/group/host-record.ts';
@@ -145,7 +145,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
       spawnNode(host, { ...options, ...joining, log, warn, rdma, protocols }, ports, done);
     });
     if (halt.error !== null) throw halt.error;
-    node.view.refusesPeers = () => refusesPeers(credentials);
+    node.view.credentialsExpireWithin = (ms) => refusesPeersWithin(credentials, ms);
     rememberPeers(options, node);
     parts.onSpawned?.(node);
     const identity = new IdentityOnDisk(credentials, parts.sharedGroup);

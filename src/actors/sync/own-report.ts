@@ -4,13 +4,21 @@ import type { ProtocolParts } from '../protocols.ts';
 
 const ROOM_SHARE = 0.1;
 const LOAD_SHARE = 0.25;
+/** Covers the spreading of a report, and a peer whose clock is ahead. */
+const EXPIRY_NOTICE_MS = 300_000;
 
 export function ownReport({ figures, labels, view, memoryLimitBytes }: ProtocolParts): HostReport {
   const guests = [...view.guests.values()];
   const guestBytes = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   const { shutdown } = view;
-  const own = { labels, guests: guests.length, guestBytes, ...(shutdown && { shutdown }) };
-  const report = { ...figures(), ...own };
+  const report: HostReport = {
+    ...figures(),
+    labels,
+    guests: guests.length,
+    guestBytes,
+    ...(shutdown && { shutdown }),
+    ...(view.credentialsExpireWithin(EXPIRY_NOTICE_MS) && { hasExpiringCredentials: true }),
+  };
   if (!memoryLimitBytes) return report;
   const memoryBytes = Math.min(report.memoryBytes, memoryLimitBytes);
   const roomBytes = Math.min(report.roomBytes, Math.max(0, memoryBytes - guestBytes));
@@ -23,6 +31,7 @@ export function ownReport({ figures, labels, view, memoryLimitBytes }: ProtocolP
  */
 export function isNews(before: HostReport, now: HostReport): boolean {
   return (
+    before.hasExpiringCredentials !== now.hasExpiringCredentials ||
     before.guests !== now.guests ||
     before.guestBytes !== now.guestBytes ||
     Math.abs(before.roomBytes - now.roomBytes) > ROOM_SHARE * now.memoryBytes ||

@@ -91,6 +91,7 @@ function reportIn(wire: dwcp.IRecordReport): HostReport {
     guestBytes: wire.guestBytes ?? 0,
     versions: printable(wire.versions ?? {}),
     ...(shutdown && { shutdown }),
+    ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
   };
 }
 

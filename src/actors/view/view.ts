@@ -72,8 +72,8 @@ export class NodeView {
   restartObstacles: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
   readonly fenceWarnings: Map<string, string> = new Map();
-  /** Whether this host's own credentials have expired, so that no peer can connect. */
-  refusesPeers: () => boolean = () => false;
+  /** Whether this host's own credentials will have expired by then, so that no peer can connect. */
+  credentialsExpireWithin: (ms: number) => boolean = () => false;
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly #progress = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;

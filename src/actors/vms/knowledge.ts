@@ -68,7 +68,7 @@ export function hostKnowledge(
         (host) => isDead(host) && !absent.includes(host),
       );
       // A host that could not connect to this one may be healthy.
-      return dead.length > 0 && view.refusesPeers() ? [] : dead;
+      return dead.length > 0 && view.credentialsExpireWithin(0) ? [] : dead;
     },
     isLinked: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),

@@ -21,6 +21,8 @@ export interface HostReport extends HostFigures {
   readonly guestBytes: number;
   /** Present from the start of the host's shutdown until its agent has started again. */
   readonly shutdown?: ShutdownStage;
+  /** Present from five minutes before an expired certificate or CRL disconnects the host. */
+  readonly hasExpiringCredentials?: true;
 }
 
 /** A host's report as received by this host, after its signature was verified. */

@@ -83,6 +83,9 @@ export const COMMAND_FAILED = 'ERR_DWCP_FENCING';
 /** The code of a refusal by a host that has no means of fencing at all. */
 export const NO_COMMAND = 'ERR_DWCP_UNSUPPORTED';
 
+const MAY_BE_HEALTHY =
+  'its certificate or CRL was expiring, so it may still run. Renew them, or see: dwcp host claim --help';
+
 export function hasFencing({ command, hosts }: Required<Fencing>): boolean {
   return command.length > 0 || Object.keys(hosts).length > 0;
 }
@@ -181,6 +184,9 @@ export class Fence<Asker> {
           'it announced a shutdown, and fencing.shutdownMs has not passed',
         ),
       ];
+    }
+    if (death.phases.is('dead') && this.#known.recordOf(owner)?.hasExpiringCredentials) {
+      return [this.#refuse(question, owner, MAY_BE_HEALTHY)];
     }
     if (this.#settings.command.length === 0 && !Object.hasOwn(this.#settings.hosts, owner)) {
       return [this.#refuse(question, owner, 'fencing.hosts does not list it', COMMAND_FAILED)];

@@ -39,8 +39,10 @@ export interface HostKnowledge {
   readonly isDrained: (host: string) => boolean;
   /** This host has begun to shut down. */
   readonly isShuttingDown: () => boolean;
-  /** The latest report that another host has published, which announces its shutdown. */
-  readonly recordOf: (host: string) => Pick<HostRecord, 'shutdown' | 'ageMs'> | null;
+  /** The latest report that another host has published, which may explain its silence. */
+  readonly recordOf: (
+    host: string,
+  ) => Pick<HostRecord, 'shutdown' | 'hasExpiringCredentials' | 'ageMs'> | null;
   readonly hasAutostart: (vm: string) => boolean;
   /** Whether fencing would restart the VM elsewhere if its host died. */
   readonly canFailOver: (vm: string) => boolean;

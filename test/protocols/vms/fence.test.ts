@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isNews, ownReport } from '../../../src/actors/sync/own-report.ts';
+import { decodeReport, encodeReport } from '../../../src/actors/sync/record-wire.ts';
+import { NodeView } from '../../../src/actors/view/view.ts';
 import { NO_FENCING } from '../../../src/ports/vms.ts';
 import { Fence, type FenceEffect } from '../../../src/protocols/vms/fence.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
@@ -130,6 +133,26 @@ test('an announced shutdown delays fencing up to its limit, unless the host will
     const scene = new FenceScene();
     scene.nowUs = 10_000;
     scene.records.set('b', { shutdown, ageMs });
+    assert.match(scene.prove('v'), answer);
+  }
+});
+
+test('a host that fell silent as its credentials expired is not powered off', () => {
+  const reportOf = (validForMs: number) => {
+    const view = new NodeView();
+    view.credentialsExpireWithin = (ms) => validForMs <= ms;
+    const parts = { view, labels: {}, figures: () => ({}) } as Parameters<typeof ownReport>[0];
+    return decodeReport(encodeReport(ownReport(parts))) ?? assert.fail();
+  };
+  const [valid, expiring] = [reportOf(3_600_000), reportOf(60_000)];
+  assert.ok(isNews(valid, expiring));
+  for (const [report, answer] of [
+    [valid, /runCommand/],
+    [expiring, /may still run/],
+  ] as const) {
+    const scene = new FenceScene();
+    scene.nowUs = 10_000;
+    scene.records.set('b', { ...report, ageMs: 10 });
     assert.match(scene.prove('v'), answer);
   }
 });
