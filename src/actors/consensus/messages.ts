@@ -103,3 +103,10 @@ export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): Dw
         : `Bring back ${missing.join(' or ')}, as many as a quorum needs. The request may still be applied later. If they are permanently lost: dwcp group recover --dry-run`,
   });
 }
+
+export function replicaStopped(group: string): DwcpError {
+  const what = `the request was interrupted: this host's consensus service for cluster "${group}" was stopped`;
+  return new DwcpError('ERR_DWCP_CLOSED', what, {
+    hint: 'Once the agent runs again, check with "dwcp status" whether the request took effect before you repeat it.',
+  });
+}

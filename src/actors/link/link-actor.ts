@@ -1,7 +1,7 @@
 /** Runs a `Link` as an actor. */
 
-import { failed } from '../../util/errors.ts';
 import type { SpawnOptions } from '../host/system.ts';
+import { refuseRequests } from '../host/unread.ts';
 import { lost } from './errors.ts';
 import type { LinkOptions } from './greeter.ts';
 import { Link } from './link.ts';
@@ -23,8 +23,6 @@ export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage>
       return link;
     },
     onStop: (link) => link.close(),
-    onUnread: (message) => {
-      if (message.type === 'press') message.done(failed(lost(options.peer.id, 'it was closed')));
-    },
+    onUnread: refuseRequests(() => lost(options.peer.id, 'it was closed')),
   };
 }

@@ -16,7 +16,7 @@ import type {
   VmOwnership,
 } from '../../protocols/ownership/types.ts';
 import { assert, unreachable } from '../../util/assert.ts';
-import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
@@ -193,14 +193,10 @@ export function nothingToClaim(guestName: string): DwcpError {
   );
 }
 
-/** Refuses a request that reached a session just as it ended, so that its caller does not wait for ever. */
-export function refuseUnread(migrationId: string, message: { readonly type: string }): void {
-  if (message.type !== 'cancel' && message.type !== 'cutover') return;
-  const { done } = message as SessionCommand & { type: 'cancel' | 'cutover' };
-  const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', `migration ${migrationId} has ended`, {
+export function migrationEnded(migrationId: string): DwcpError {
+  return new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', `migration ${migrationId} has ended`, {
     hint: 'See its outcome with: dwcp migrations',
   });
-  done(failed(error));
 }
 
 export function tooLate(migrationId: string): DwcpError {

@@ -11,9 +11,21 @@ import { checkedLimits } from '../../protocols/pbft/limits.ts';
 import { createPbft } from '../../protocols/pbft/pbft.ts';
 import type { Conviction, Effect, Input, Message, Pbft } from '../../protocols/pbft/types.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { noQuorum, type ReplicaCommand, type ReplicaStatus } from '../consensus/messages.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../util/errors.ts';
+import {
+  noQuorum,
+  type ReplicaCommand,
+  type ReplicaStatus,
+  replicaStopped,
+} from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
+import { refuseRequests } from '../host/unread.ts';
 import { Bootstrap, decodeVoterKeys, encodeVoterKeys, genesisDigest } from './bootstrap.ts';
 import { diskFailed, noHandOver, stuck, wentBack } from './errors.ts';
 import type { PbftReplicaMessage } from './messages.ts';
@@ -53,6 +65,7 @@ export function pbftActor(
       return replica;
     },
     onStop: (replica) => replica.close(),
+    onUnread: refuseRequests(() => replicaStopped(options.group)),
   };
 }
 
@@ -126,16 +139,7 @@ class PbftReplica {
   }
 
   close(): void {
-    const { group } = this.#options;
-    this.#proposals.close(
-      new DwcpError(
-        'ERR_DWCP_CLOSED',
-        `the request was interrupted: this host's consensus service for cluster "${group}" was stopped`,
-        {
-          hint: 'Once the agent runs again, check with "dwcp status" whether the request took effect before you repeat it.',
-        },
-      ),
-    );
+    this.#proposals.close(replicaStopped(this.#options.group));
   }
 
   // ---- bootstrap --------------------------------------------------------------------------------

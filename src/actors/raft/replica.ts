@@ -7,6 +7,7 @@
  * A halted replica fails all requests and sends nothing. Its owner decides whether the host
  * continues. The file is long because one class keeps every kind of effect in order.
  */
+
 import type { dwcp } from '#wire';
 import type { RaftWrite } from '../../ports/group/raft-log.ts';
 import { createRaft } from '../../protocols/raft/raft.ts';
@@ -20,8 +21,9 @@ import type {
 } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { noQuorum, type ReplicaStatus } from '../consensus/messages.ts';
+import { noQuorum, type ReplicaStatus, replicaStopped } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
+import { refuseRequests } from '../host/unread.ts';
 import { forwarded, ReplicaBatch } from './batch.ts';
 import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
@@ -76,6 +78,7 @@ function replicaActor(options: ReplicaOptions): SpawnOptions<Replica, ReplicaMes
       return replica;
     },
     onStop: (replica) => replica.close(),
+    onUnread: refuseRequests(() => replicaStopped(options.group)),
   };
 }
 
@@ -174,14 +177,7 @@ class Replica {
   }
 
   close(): void {
-    const error = new DwcpError(
-      'ERR_DWCP_CLOSED',
-      `the request was interrupted: this host's consensus service for cluster "${this.#options.group}" was stopped`,
-      {
-        hint: 'Once the agent runs again, check with "dwcp status" whether the request took effect before you repeat it.',
-      },
-    );
-    this.#answerAll(error);
+    this.#answerAll(replicaStopped(this.#options.group));
     this.#options.log.log.close(() => {});
   }
 

@@ -2,6 +2,7 @@
  * The migrations to and from this host. Each has a session actor, which is watched until it
  * terminates.
  */
+
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../../ports/hypervisor.ts';
@@ -10,6 +11,7 @@ import { heldTransfers } from '../../../protocols/migration/unholdable.ts';
 import type { FrozenCopy } from '../../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
+import { refuseRequests } from '../../host/unread.ts';
 import { askedId } from '../../ids.ts';
 import { differenceIn } from '../../migration/comparison.ts';
 import { type DestinationMessage, DestinationSession } from '../../migration/destination.ts';
@@ -20,7 +22,7 @@ import type {
 import type { HoldStage } from '../../migration/hold.ts';
 import {
   type LinkNews,
-  refuseUnread,
+  migrationEnded,
   type SessionCommand,
   type SessionParts,
   type SessionStatus,
@@ -282,7 +284,7 @@ export class SessionTable {
         return session;
       },
       onStop: (session) => session.stopped(),
-      onUnread: (message) => refuseUnread(askedId(migrationId), message),
+      onUnread: refuseRequests(() => migrationEnded(askedId(migrationId))),
     });
     context.watch(ref, () => ({ type: 'sessionEnded', migrationId }));
     return ref;

@@ -19,6 +19,7 @@ import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { noQuorum, type ReplicaStatus } from '../../consensus/messages.ts';
 import { nextBeatUs } from '../../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import { refuseRequests } from '../../host/unread.ts';
 import { forwarded } from '../batch.ts';
 import { ReplicaMachine } from '../machine.ts';
 import type { ReplicaMessage } from '../messages.ts';
@@ -62,9 +63,7 @@ export function followerActor(options: FollowerOptions): SpawnOptions<Follower, 
       return follower;
     },
     onStop: (follower) => follower.close(),
-    onUnread: (message) => {
-      if ('done' in message) message.done(failed(replaced()));
-    },
+    onUnread: refuseRequests(replaced),
   };
 }
 

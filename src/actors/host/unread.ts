@@ -1,0 +1,11 @@
+import { type Completion, type DwcpError, failed } from '../../util/errors.ts';
+
+interface MaybeRequest {
+  readonly type: string;
+  readonly done?: Completion<never>;
+}
+
+/** An `onUnread` that fails each request left in the mailbox, so that no caller waits for ever. */
+export function refuseRequests(error: () => DwcpError): (message: MaybeRequest) => void {
+  return ({ done }) => done?.(failed(error()));
+}
