@@ -1,6 +1,7 @@
 /** Checks that a VM that was stopped stays off until an operator starts it. */
-import type { Site } from '../../operations/site/site.ts';
+import { SECOND_US, type Site } from '../../operations/site/site.ts';
 
+const LATE_START_US = 60 * SECOND_US;
 const REFUSALS: ReadonlySet<string> = new Set([
   'ERR_DWCP_GUEST_STATE',
   'ERR_DWCP_NOT_OWNER',
@@ -11,24 +12,27 @@ const REFUSALS: ReadonlySet<string> = new Set([
 export function watchStops(site: Site): void {
   const { journal, world } = site;
   const stopped = new Set<string>();
-  /** By VM, the starts that have not succeeded. One whose answer was lost may still take effect. */
-  const openStarts = new Map<string, number>();
+  /** The starts that may still take effect, because they have had no clear answer. */
+  const openStarts = new Map<object, { readonly vm: string; readonly untilUs: number }>();
+  const virshStarts = new Map<string, number>();
   const lastBootUs = new Map<string, number>();
-  const count = (vm: string, by: number): void =>
-    void openStarts.set(vm, (openStarts.get(vm) ?? 0) + by);
-  journal.on('asked', (_, { call: { command } }) => {
-    if (command.type !== 'start') return;
-    count(command.vm, 1);
-    stopped.delete(command.vm);
+  const mayStart = (vm: string): boolean =>
+    (virshStarts.get(vm) ?? 0) > 0 ||
+    [...openStarts.values()].some((start) => start.vm === vm && world.nowUs < start.untilUs);
+  journal.on('asked', (_, { call }) => {
+    if (call.command.type !== 'start') return;
+    const { vm } = call.command;
+    openStarts.set(call, { vm, untilUs: world.nowUs + LATE_START_US });
+    stopped.delete(vm);
   });
-  journal.on('answered', (_, { call: { command, beganUs }, outcome }) => {
-    if (command.type === 'start' && (outcome.ok || REFUSALS.has(outcome.error.code)))
-      count(command.vm, -1);
-    if (command.type !== 'stop' || !outcome.ok || openStarts.get(command.vm)) return;
+  journal.on('answered', (_, { call, outcome }) => {
+    const { command, beganUs } = call;
+    if (outcome.ok || REFUSALS.has(outcome.error.code)) openStarts.delete(call);
+    if (command.type !== 'stop' || !outcome.ok || mayStart(command.vm)) return;
     if ((lastBootUs.get(command.vm) ?? 0) < beganUs) stopped.add(command.vm);
   });
   journal.on('virshStart', (_, { vm, stage }) => {
-    count(vm, stage === 'begun' ? 1 : -1);
+    virshStarts.set(vm, (virshStarts.get(vm) ?? 0) + (stage === 'begun' ? 1 : -1));
     stopped.delete(vm);
   });
   journal.on('booting', (host, { vm }) => {
