@@ -147,7 +147,9 @@ export class AdminClient {
 
   async startGuest(kind: string, name: string, options: object): Promise<GuestStatus> {
     const optionsJson = JSON.stringify(options);
-    return guestFromWire(await this.#call(adminMethods.startGuest, { kind, name, optionsJson }));
+    return guestFromWire(
+      await this.#call(adminMethods.startGuest, { kind, name, optionsJson }, START_WITHIN_MS),
+    );
   }
 
   async localDomains(): Promise<readonly string[]> {
