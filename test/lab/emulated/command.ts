@@ -19,7 +19,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /**
  * Five-level paging, byte-wise string copies (ERMS) and SMAP are all slow to emulate. With a second
- * processor, QEMU 7.2 sometimes aborts during the boot.
+ * processor, QEMU sometimes aborts during the boot.
  */
 export const ONE_PROCESSOR: readonly string[] = [
   '-cpu',

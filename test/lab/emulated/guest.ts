@@ -173,7 +173,7 @@ function commandOf(machine: Machine, run: GuestRun): readonly string[] {
   ];
   return [
     ...['setpriv', '--pdeathsig', 'KILL', qemu.binary, ...qemu.args],
-    ...['-M', 'q35', '-accel', 'tcg,thread=multi'],
+    ...['-M', 'q35', '-accel', 'tcg'],
     ...['-m', `${memoryMib}`, '-nodefaults', '-display', 'none', '-no-reboot', '-serial', 'stdio'],
     ...['-kernel', kernel, '-initrd', initrd],
     // `no_timer_check`: the kernel's timer check sometimes fails on a busy host.

@@ -13,7 +13,9 @@ const tools = execFileSync(process.execPath, ['--input-type=module', '--eval', F
 await labCommand({
   name: 'nfs',
   guest: 'nfs-lab',
-  hardware: ONE_PROCESSOR,
+  // The clock counts instructions. In real time, three emulated agents would miss their own time
+  // limits whenever this machine is busy.
+  hardware: [...ONE_PROCESSOR, '-icount', 'shift=0'],
   bootsMax: 1,
   setUp: 'ip link set lo up',
   // The checkout was built outside, and nothing can be fetched from inside.

@@ -15,7 +15,7 @@ import { type SeparateCluster, startSeparateCluster } from '../../util/separate-
 import { until } from '../../util/until.ts';
 
 /** A dead host's lock lasts as long as its lease, so fencing has to wait longer. */
-const LEASE_SEC = 20;
+const LEASE_SEC = 10;
 const DISK_BLOCKS = 8;
 const PATIENT = { withinMs: 600_000, everyMs: 1000 };
 const exported = join(tmpdir(), 'export');
@@ -41,7 +41,7 @@ before(async () => {
   const { binary, args, env } = testQemu();
   const isOff = ['test', '-e', join(tmpdir(), '@HOST@-is-off')];
   const fencing = { command: isOff, afterMs: 2 * LEASE_SEC * 1000 };
-  const settings = { qemu: { binary, args, env }, group: { electionMs: 10_000 }, fencing };
+  const settings = { qemu: { binary, args, env }, group: { electionMs: 3000 }, fencing };
   cluster = await startSeparateCluster({ settings });
   // The server tells its clients apart by their host names.
   const mount = `hostname "$0" && mkdir "$1" && mount -i -t nfs4 -o vers=4.2,addr=$2,clientaddr=$3 $2:/ "$1"`;
