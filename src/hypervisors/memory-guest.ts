@@ -251,7 +251,10 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
       { name, socketPath },
       () => !isOver,
       (outcome) => {
-        if (!outcome.ok) return done(outcome);
+        if (!outcome.ok) {
+          child.kill('SIGKILL');
+          return done(outcome);
+        }
         const { reference, process } = outcome.value;
         const noted = note(socketPath, { ...reference, process });
         if (noted.ok) return done(outcome);

@@ -3,10 +3,10 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, failed, outcomeOf } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { leaveOurGroup } from '../control-group.ts';
-import { isAlive, type ProcessIdentity, pollUntil, readStartTicks } from '../process-fence.ts';
+import { identifyProcess, isAlive, type ProcessIdentity, pollUntil } from '../process-fence.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
 import { listenForReady } from './ready.ts';
 import { RUN_DIRECTORY } from './run-directory.ts';
@@ -57,18 +57,7 @@ export async function launchQemu(
   const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
   const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
   const start = { command, env: qemu.env, runDirectory, folder, inherited };
-  const pid = await spawnUntil(ready.answered, start).finally(ready.close);
-  const startTicks = readStartTicks(pid);
-  if (startTicks === null) {
-    throw new DwcpError(
-      'ERR_DWCP_GUEST_FAILED',
-      `QEMU did not start: ${stderrTail(runDirectory)}`,
-      {
-        hint: 'This host may lack a device, a file or a permission that the VM needs.',
-      },
-    );
-  }
-  return { process: { pid, startTicks }, qmpPath };
+  return { process: await spawnUntil(ready.answered, start).finally(ready.close), qmpPath };
 }
 
 interface Start {
@@ -80,10 +69,10 @@ interface Start {
 }
 
 /**
- * Starts QEMU and resolves with its pid once `isReady` has resolved. If the start fails, the
+ * Starts QEMU and resolves with its identity once `isReady` has resolved. If the start fails, the
  * process is killed.
  */
-async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number> {
+async function spawnUntil(isReady: Promise<void>, start: Start): Promise<ProcessIdentity> {
   const { command, env, runDirectory, folder, inherited } = start;
   const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
   const isGated = command.some((arg) => arg.includes('prealloc'));
@@ -112,9 +101,10 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<number>
   child.stdin?.on('error', () => {}).end('\n');
   const error = await Promise.race([isReady, failure]);
   clearTimeout(timer);
-  if (error === undefined) return pid ?? 0;
+  const found = error ? failed(error) : outcomeOf(() => identifyProcess(pid ?? 0));
+  if (found.ok && found.value !== null) return found.value;
   child.kill('SIGKILL');
-  throw error;
+  throw found.ok ? notStarted(runDirectory) : found.error;
 }
 
 function notStarted(runDirectory: string): DwcpError {
