@@ -34,7 +34,7 @@ const DEVELOPMENT =
   /^node_modules\/(?:.*\/(?:\.[^/]+|tests?|benchmarks?|examples?|docs|index\.html)|node-addon-api\/tools|rxjs\/(?:src|dist\/(?:esm5?|bundles)))$/;
 
 if (
-  !['dist/src/cli/main.js', `${PROGRAMS}/dwcp.node`].every((path) => existsSync(join(root, path)))
+  !['dist/bundle/main.js', `${PROGRAMS}/dwcp.node`].every((path) => existsSync(join(root, path)))
 ) {
   fail('this checkout is not built. Run: npm run package');
 }

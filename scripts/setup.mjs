@@ -160,7 +160,8 @@ export function setUp({
     ensureTools(RDMA_HEADERS, { mayInstall: true, mayLack: true });
   }
   step('npm packages', ['package-lock.json'], 'node_modules', () => {
-    if (packageOnly && existsSync(join(root, 'node_modules/.bin/tsc'))) return;
+    const has = (tool) => existsSync(join(root, 'node_modules/.bin', tool));
+    if (packageOnly && has('tsc') && has('esbuild')) return;
     const quietly = ['--no-audit', '--no-fund', '--no-update-notifier', '--loglevel=error'];
     // Keep npm's `prepare` script from running this setup again recursively.
     const env = { ...process.env, DWCP_NO_SETUP: '1' };
