@@ -12,14 +12,18 @@ const NOT_RENEWED = `the host with the CA's key is not renewing it; see the agen
 
 type Held = Pick<Credentials, 'identity' | 'revocationList' | 'isRenewed'>;
 
+/** Parsing is slow, and the host's report asks every few seconds. */
+const parsed = new WeakMap<Held['identity'], readonly Expiry[]>();
+
 export function expiriesOf({ identity, revocationList }: Held): readonly Expiry[] {
   const endOf = (pem: string): number => Date.parse(new X509Certificate(pem).validTo);
-  const crlMs = revocationList?.nextUpdateMs;
-  return [
+  const certificates = parsed.get(identity) ?? [
     { credential: 'certificate', untilMs: endOf(identity.certificatePem) },
     { credential: 'ca', untilMs: endOf(identity.authorityPem) },
-    ...(crlMs === undefined ? [] : [{ credential: 'crl', untilMs: crlMs } as const]),
   ];
+  parsed.set(identity, certificates);
+  const untilMs = revocationList?.nextUpdateMs;
+  return certificates.concat(untilMs === undefined ? [] : { credential: 'crl', untilMs });
 }
 
 export function refusesPeersWithin(held: Held, ms: number): boolean {

@@ -11,8 +11,8 @@ import { type Completion, DwcpError } from '../../util/errors.ts';
 
 /**
  * The commands to a replica. If its mailbox is full, the sender fails a proposal or a read with
- * `ERR_DWCP_LIMIT`, and treats a peer's message (`envelope`) as lost. A stopped replica drops its
- * unread messages, so the sender must also watch it for termination.
+ * `ERR_DWCP_LIMIT`, and treats a peer's message (`envelope`) as lost. A replica that stops
+ * refuses its unread requests, and takes no more.
  */
 export type ReplicaCommand =
   /**

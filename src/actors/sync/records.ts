@@ -104,7 +104,7 @@ class RecordActor {
     const report = held === null ? null : decodeReport(held.body);
     if (held === null || report === null) return null;
     const ageMs = Math.round((nowUs - held.writtenUs) / 1_000);
-    const { shutdown: _, ...returned } = report;
+    const { shutdown: _shutdown, hasExpiringCredentials: _expiring, ...returned } = report;
     // The log may learn of the host's return before its next record arrives.
     const isBack = predatesBoot(held, this.#parts.applied.machine.bootOf(host)?.bootCount ?? 0);
     return { ...(isBack ? returned : report), ageMs, isStale: this.#core.isStale(held, nowUs) };

@@ -83,9 +83,6 @@ export const COMMAND_FAILED = 'ERR_DWCP_FENCING';
 /** The code of a refusal by a host that has no means of fencing at all. */
 export const NO_COMMAND = 'ERR_DWCP_UNSUPPORTED';
 
-const MAY_BE_HEALTHY =
-  'its certificate or CRL was expiring, so it may still run. Renew them, or see: dwcp host claim --help';
-
 export function hasFencing({ command, hosts }: Required<Fencing>): boolean {
   return command.length > 0 || Object.keys(hosts).length > 0;
 }
@@ -186,7 +183,7 @@ export class Fence<Asker> {
       ];
     }
     if (death.phases.is('dead') && this.#known.recordOf(owner)?.hasExpiringCredentials) {
-      return [this.#refuse(question, owner, MAY_BE_HEALTHY)];
+      return [{ type: 'answer', asker: question.asker, outcome: failed(mayBeHealthy(owner)) }];
     }
     if (this.#settings.command.length === 0 && !Object.hasOwn(this.#settings.hosts, owner)) {
       return [this.#refuse(question, owner, 'fencing.hosts does not list it', COMMAND_FAILED)];
@@ -263,4 +260,11 @@ export class Fence<Asker> {
       ),
     };
   }
+}
+
+function mayBeHealthy(host: string): DwcpError {
+  const what = `"${host}" is not fenced: its certificate or CRL was expiring, so it may still run its VMs`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: `Renew them on ${host}. If it is really off, see: dwcp host claim --help`,
+  });
 }

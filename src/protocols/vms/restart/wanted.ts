@@ -115,6 +115,6 @@ export function unfinishedStops(known: HostKnowledge): readonly string[] {
     .filter((vm) => known.hasProcess(vm) && isStopping(vm, known))
     .map(
       (vm) =>
-        `${vm} was asked to stop but still runs, and would not be restarted after a failure; end it with: dwcp vm stop ${shellQuote(vm)} --force`,
+        `${vm} was asked to stop but still runs, and would not be restarted after a failure; if its guest is not shutting down: dwcp vm stop ${shellQuote(vm)} --force`,
     );
 }
