@@ -63,6 +63,7 @@ export const PROBES = [
   'all hosts were off',
   'a cluster was recovered',
   'a cluster was recovered twice',
+  'a fault interrupted a recovery',
   'a claim of a whole host restarted a VM',
   'a host rejoined',
   'an unconfirmed VM was held back',

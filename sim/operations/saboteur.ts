@@ -6,6 +6,7 @@
 import type { LabelledStream } from '../world/decisions.ts';
 import type { SimHost } from '../world/host.ts';
 import { backUp } from './site/data-directory.ts';
+import { interrupt } from './site/interruptions.ts';
 import { SECOND_US, type Site } from './site/site.ts';
 
 /** `peer` is the other host of the step, where it has one. */
@@ -99,9 +100,8 @@ export class Saboteur {
       void world.schedule(world.nowUs + us, 'fault', host.name, null, work);
     world.sometimes('a fault followed a step');
     switch (blow) {
-      case 'restartAgent':
       case 'restartPeer':
-        return site.machine(blow === 'restartAgent' ? host : peer).stopAgent(forUs);
+        return site.machine(peer).stopAgent(forUs);
       case 'powerOff':
       case 'powerOffPeer':
         return site.machine(blow === 'powerOff' ? host : peer).powerOff(forUs, forUs % 2 === 0);
@@ -112,14 +112,11 @@ export class Saboteur {
         return after(random.between(0, SECOND_US), () => {
           site.machine(peer).powerOff(12 * SECOND_US, false);
         });
+      case 'restartAgent':
       case 'hang':
-        return site.machine(host).hang(forUs);
       case 'cut':
-        world.network.cut([host.index], false, 1);
-        return after(forUs, () => world.network.cut([host.index], false, -1));
       case 'stallDisk':
-        host.disk.stall(1);
-        return after(forUs, () => host.disk.stall(-1));
+        return interrupt(site, blow, host, forUs);
       case 'failRecord':
         return void site.failingRecords.add(host);
       case 'killProcess':

@@ -12,6 +12,7 @@ import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { replaceDirectory } from '../site/data-directory.ts';
+import { INTERRUPTIONS, type Interruption, interrupt } from '../site/interruptions.ts';
 import { changeGroup } from '../tasks/cluster.ts';
 import { nameCurrentDisk } from '../tasks/disks.ts';
 import { migrate } from '../tasks/migrations.ts';
@@ -142,8 +143,20 @@ function* recover(op: Operator, survivors: readonly SimHost[]): Script<RecoveryR
   op.site.world.sometimes('a cluster was recovered');
   const hasFrozenCopy = report?.vms.some(({ state }) => state === 'frozen') === true;
   op.site.world.sometimes('a recovery left a frozen copy to the operator', hasFrozenCopy);
+  if (op.chance(60)) yield* disturb(op, survivors);
   yield* op.sleep(1);
   return report as RecoveryReport;
+}
+
+/** Faults hit the survivors while only some of them have the recovered state. */
+function* disturb(op: Operator, survivors: readonly SimHost[]): Script {
+  for (let left = op.random.between(1, 4); left > 0; left -= 1) {
+    yield* op.sleep(0, op.pick([0.01, 0.2, 2]));
+    const kind = op.pick(INTERRUPTIONS) as Interruption;
+    interrupt(op.site, kind, op.pick(survivors) as SimHost, op.drawUs(0, 3));
+  }
+  op.site.world.sometimes('a fault interrupted a recovery');
+  yield* op.sleep(3);
 }
 
 function* claimAll(op: Operator, at: SimHost, dead: SimHost): Script {
