@@ -53,7 +53,8 @@ export async function ready(cluster: DemoCluster): Promise<void> {
         group.appliedIndex >= target,
     );
   };
-  const options = { withinMs: READY_WITHIN_MS, everyMs: 50, retriesOn: anyError };
+  // Asking more often would take a large share of the processors from the starting agents.
+  const options = { withinMs: READY_WITHIN_MS, everyMs: 200, retriesOn: anyError };
   await until(isReady, 'all hosts are linked and follow one leader', options);
 }
 
