@@ -39,8 +39,10 @@ const SHARES = {
   /** Hosts announce their shutdowns, and their mounts come up late. */
   reboots: 25,
   evacuatesAtShutdown: 40,
-  /** The run ends with a lost quorum and a restored backup. */
-  disaster: 30,
+  /** A quorum is lost for good, and the cluster is recovered by force. */
+  disaster: 25,
+  /** The run ends with a restored backup. */
+  backups: 15,
   /** The QEMU VMs are libvirt's domains. */
   domains: 30,
 } as const;

@@ -37,6 +37,8 @@ interface Happenings {
   readonly buttonsPressed: null;
   readonly asked: { readonly call: Call };
   readonly answered: { readonly call: Call; readonly outcome: Outcome<unknown> };
+  /** The host has answered this call, and then missed a forced recovery. Its effect may be undone. */
+  readonly maybeLost: { readonly call: Call };
   /** An operator has followed a plan to its end. */
   readonly planEnded: { readonly plan: Plan };
 }

@@ -63,6 +63,8 @@ export const PROBES = [
   'all hosts were off',
   'a cluster was recovered',
   'a cluster was recovered twice',
+  'a cluster was recovered during faults',
+  'a host rejoined during faults',
   'a fault interrupted a recovery',
   'a claim of a whole host restarted a VM',
   'a host rejoined',

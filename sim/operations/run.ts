@@ -28,6 +28,8 @@ export class OperationsRun {
   #phase: 'installing' | 'operating' | 'wrappingUp' | 'over' = 'installing';
   /** How to end each task that is under way. */
   readonly #tasks = new Set<() => void>();
+  /** The operators whose task alters the cluster. */
+  readonly #altering = new Set<Operator>();
   #tasksBegun = 0;
   #isHealed = false;
 
@@ -54,8 +56,11 @@ export class OperationsRun {
     this.#tasksBegun += 1;
     const op = new Operator(site, `${this.#tasksBegun}`);
     const subject = site.vms.find(({ name }) => name === vm) ?? (op.pick(site.vms) as CatalogVm);
-    const { name, run } = drawTask(op);
+    const { name, run, altersCluster } = drawTask(op);
+    if (name === 'disaster' && this.#altering.size > 0) return done('nothing');
+    if (altersCluster) this.#altering.add(op);
     const finish = (): void => {
+      this.#altering.delete(op);
       if (this.#tasks.delete(end)) done(name);
     };
     const stop = perform(site.world, run(op, subject), finish);

@@ -35,6 +35,11 @@ export function watchAnswers(site: Site): void {
     if (command.type !== 'define') return;
     history.definitions.set(keyOf(command.vm, command.spec), { endedUs: never, replacedUs: never });
   });
+  journal.on('maybeLost', (_, { call: { command, beganUs } }) => {
+    if (command.type !== 'define') return;
+    for (const [key, known] of history.definitions)
+      if (key.startsWith(`${command.vm} `) && known.replacedUs >= beganUs) known.replacedUs = never;
+  });
   journal.on('answered', (_, { call, outcome }) => {
     const { command } = call;
     const defined =

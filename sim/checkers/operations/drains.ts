@@ -14,6 +14,9 @@ export function watchDrains({ journal, world }: Site): void {
     drainedUs.delete(command.host);
     count(command.host, 1);
   });
+  journal.on('maybeLost', (_, { call: { command } }) => {
+    if (command.type === 'setDrained') drainedUs.delete(command.host);
+  });
   journal.on('answered', (_, { call: { command, beganUs }, outcome }) => {
     if (!outcome.ok) return;
     if (command.type === 'setDrained') {

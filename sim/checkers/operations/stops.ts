@@ -31,6 +31,9 @@ export function watchStops(site: Site): void {
     if (command.type !== 'stop' || !outcome.ok || mayStart(command.vm)) return;
     if ((lastBootUs.get(command.vm) ?? 0) < beganUs) stopped.add(command.vm);
   });
+  journal.on('maybeLost', (_, { call: { command } }) => {
+    if (command.type === 'stop') stopped.delete(command.vm);
+  });
   journal.on('virshStart', (_, { vm, stage }) => {
     virshStarts.set(vm, (virshStarts.get(vm) ?? 0) + (stage === 'begun' ? 1 : -1));
     stopped.delete(vm);

@@ -7,13 +7,14 @@ import { SECOND_US } from '../site/site.ts';
 export type Attempt = () => Script<string | null>;
 
 /**
- * Repeats the attempt until it succeeds. After `seconds`, its obstacle is reported as a violation
+ * Repeats the attempt until it succeeds. After `seconds` without faults, its obstacle is reported as a violation
  * of `checker`.
  */
 export function* demand(op: Operator, checker: string, seconds: number, attempt: Attempt): Script {
   const { world } = op.site;
-  const endUs = world.nowUs + seconds * SECOND_US;
+  let endUs = world.nowUs + seconds * SECOND_US;
   for (let obstacle = yield* attempt(); obstacle !== null; obstacle = yield* attempt()) {
+    if (!op.site.isCalm) endUs = world.nowUs + seconds * SECOND_US;
     if (world.nowUs >= endUs) world.violate(checker, `${obstacle} (after ${seconds} calm seconds)`);
     yield* op.sleep(0.5);
   }

@@ -13,10 +13,11 @@ import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { endBrokenPostcopies, resume } from '../tasks/monitor.ts';
 import { reconnect } from '../tasks/outages.ts';
+import { defineAgain } from '../tasks/records.ts';
 import { bringUp } from '../tasks/recovery.ts';
 import { needsRepair, repair } from '../tasks/repair.ts';
+import { recoverNeedlessly, restoreVm } from './backups.ts';
 import { demand, holds } from './demand.ts';
-import { loseQuorum, loseQuorumAgain, restoreVm } from './disaster.ts';
 import { drill } from './drills.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { mishap } from './mishaps.ts';
@@ -31,6 +32,7 @@ export interface FinalChecks {
 /** Returns why the site cannot be expected to recover, or null once it has. */
 export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Script<string | null> {
   const { site } = op;
+  while (site.absences.isOpen) yield* op.sleep(1);
   yield* op.sleep(2);
   if (site.isBootstrappedTwice) return 'a quorum of the voters was reinstalled';
   let isQuorumLost = false;
@@ -56,6 +58,10 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     holds(op, () => unanswered.find()),
   );
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  for (const vm of site.unrecordedDisks) {
+    yield* defineAgain(op, vm);
+    yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  }
   if (site.libvirt !== null)
     yield* demand(
       op,
@@ -83,13 +89,11 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     30,
     holds(op, () => custody.unattended()),
   );
-  for (const story of site.features.has('disaster')
-    ? [loseQuorum, op.chance(50) ? loseQuorumAgain : restoreVm]
-    : []) {
-    for (const machine of site.machines) machine.hurry();
+  if (site.features.has('backups')) {
     yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
     yield* demand(op, 'way-out', 60, () => startAll(op, custody));
-    yield* story(op);
+    yield* recoverNeedlessly(op);
+    yield* restoreVm(op);
     yield* demand(op, 'way-out', 90, () => startAll(op, custody));
   }
   return null;

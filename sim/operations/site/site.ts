@@ -25,6 +25,7 @@ import type { SimHost } from '../../world/host.ts';
 import type { World } from '../../world/world.ts';
 import type { Feature } from '../features.ts';
 import { Journal } from '../journal.ts';
+import { Absences } from './absences.ts';
 import { type CatalogVm, catalogOf, guestSpecOf, rackOf } from './catalog.ts';
 import { Copies } from './copies.ts';
 import type { Backup } from './data-directory.ts';
@@ -46,6 +47,7 @@ export class Site {
   readonly journal: Journal = new Journal();
   readonly agents: SimAgents;
   readonly copies: Copies;
+  readonly absences: Absences = new Absences(this);
   /** Null at a site without domains. */
   readonly libvirt: SiteLibvirt | null;
   readonly vms: readonly CatalogVm[];
@@ -57,6 +59,8 @@ export class Site {
   readonly failingRecords: Set<SimHost> = new Set();
   /** Hosts with a driver's record that a fault has made unreadable. */
   readonly damaged: Set<SimHost> = new Set();
+  /** The VMs of which an operator has deleted a damaged image record. */
+  readonly unrecordedDisks: Set<string> = new Set();
   /** Hosts whose next VM fails to boot. */
   readonly failingBoots: Set<SimHost> = new Set();
   /** True while no faults are injected: before and after the fault phase. */

@@ -6,6 +6,7 @@ import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { changeEngine, changeVoters, leaveTogether } from './cluster.ts';
 import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
+import { beginDisaster } from './disaster.ts';
 import { holdEvacuation, holdMigration } from './holds.ts';
 import { maintainHost, rebootHost } from './maintenance.ts';
 import { migrate } from './migrations.ts';
@@ -30,12 +31,14 @@ export interface Task {
   /** Null: every seed has the task. */
   readonly needs: Feature | null;
   readonly weight: number;
+  /** The task may change the members, their data directories or the engine. None begins during a disaster. */
+  readonly altersCluster?: true;
   readonly run: (op: Operator, vm: CatalogVm) => Script<unknown>;
 }
 
 const TASKS: Readonly<Record<string, Task>> = {
   patrol: { needs: null, weight: 6, run: patrol },
-  repair: { needs: null, weight: 2, run: repairAnyHost },
+  repair: { needs: null, weight: 2, altersCluster: true, run: repairAnyHost },
   migrate: { needs: 'migrations', weight: 10, run: migrate },
   plan: { needs: 'plans', weight: 4, run: (op, { name }) => anyPlan(op, name) },
   restart: { needs: 'restarts', weight: 3, run: (op, { name }) => restart(op, name) },
@@ -44,25 +47,42 @@ const TASKS: Readonly<Record<string, Task>> = {
   redefine: { needs: 'restarts', weight: 1, run: redefine },
   pause: { needs: 'monitor', weight: 3, run: pauseAWhile },
   snapshot: { needs: 'monitor', weight: 3, run: takeSnapshot },
-  mistake: { needs: 'mistakes', weight: 4, run: (op, { name }) => makeMistake(op, name) },
+  mistake: {
+    needs: 'mistakes',
+    weight: 4,
+    altersCluster: true,
+    run: (op, { name }) => makeMistake(op, name),
+  },
   failHost: { needs: 'outages', weight: 3, run: (op, { name }) => failHost(op, name) },
   claimTwice: { needs: 'outages', weight: 1, run: (op, { name }) => claimTwice(op, name) },
   loseBothEnds: { needs: 'outages', weight: 2, run: loseBothEnds },
   loseDestination: { needs: 'outages', weight: 3, run: loseDestination },
   failover: { needs: 'fencing', weight: 5, run: (op, { name }) => failHost(op, name) },
-  hang: { needs: 'hangs', weight: 3, run: (op, { name }) => hangAndReturn(op, name) },
+  hang: {
+    needs: 'hangs',
+    weight: 3,
+    altersCluster: true,
+    run: (op, { name }) => hangAndReturn(op, name),
+  },
   shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },
-  backUp: { needs: 'lostDirectories', weight: 1, run: takeBackups },
+  backUp: { needs: 'lostDirectories', weight: 1, altersCluster: true, run: takeBackups },
   loseDirectory: {
     needs: 'lostDirectories',
     weight: 2,
+    altersCluster: true,
     run: (op, { name }) => loseDirectory(op, name),
   },
   damageRecord: { needs: 'damagedRecords', weight: 12, run: damageRecord },
-  reinstallVoters: { needs: 'secondBootstrap', weight: 2, run: reinstallVoters },
-  changeVoters: { needs: 'voterChanges', weight: 5, run: changeVoters },
-  leaveTogether: { needs: 'voterChanges', weight: 1, run: leaveTogether },
-  changeEngine: { needs: 'engineChanges', weight: 2, run: changeEngine },
+  reinstallVoters: {
+    needs: 'secondBootstrap',
+    weight: 2,
+    altersCluster: true,
+    run: reinstallVoters,
+  },
+  changeVoters: { needs: 'voterChanges', weight: 5, altersCluster: true, run: changeVoters },
+  leaveTogether: { needs: 'voterChanges', weight: 1, altersCluster: true, run: leaveTogether },
+  changeEngine: { needs: 'engineChanges', weight: 2, altersCluster: true, run: changeEngine },
+  disaster: { needs: 'disaster', weight: 12, altersCluster: true, run: beginDisaster },
   maintain: { needs: 'maintenance', weight: 6, run: (op, { name }) => maintainHost(op, name) },
   reboot: { needs: 'maintenance', weight: 2, run: (op) => rebootHost(op, 'web') },
   rebootInOrder: { needs: 'reboots', weight: 8, run: rebootInOrder },
@@ -77,7 +97,8 @@ const TASKS: Readonly<Record<string, Task>> = {
 export function drawTask(op: Operator): Task & { readonly name: string } {
   const lots = Object.entries(TASKS).flatMap(([name, task]) => {
     const isOn = task.needs === null || op.site.features.has(task.needs);
-    return Array.from({ length: isOn ? task.weight : 0 }, () => ({ name, ...task }));
+    const isBarred = task.altersCluster && op.site.absences.isOpen;
+    return Array.from({ length: isOn && !isBarred ? task.weight : 0 }, () => ({ name, ...task }));
   });
   return op.pick(lots) as (typeof lots)[number];
 }

@@ -6,6 +6,7 @@ import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import type { Site } from '../site/site.ts';
+import { nameCurrentDisk } from './disks.ts';
 import { migrate } from './migrations.ts';
 import { bringUp } from './recovery.ts';
 
@@ -24,21 +25,37 @@ export function* damageRecord(op: Operator, entry: CatalogVm): Script {
   else records.texts.set(path, '');
   site.damaged.add(host);
   site.world.sometimes(`a record in ${path.split('/')[3]} was damaged`);
+  let isDeleted = false;
   try {
     if (op.chance(75)) site.machine(host).stopAgent(op.drawUs(0, 1));
     yield* op.sleep(1, 4);
     yield* bringUp(op, vm);
     yield* op.sleep(0, 6);
   } finally {
-    repair(site, host, vm, path);
+    isDeleted = repair(site, host, vm, path);
     site.damaged.delete(host);
   }
+  const runsHere = site.copies.of(vm).some(({ process }) => process.simHost === host);
+  if (!isDeleted || !path.includes('/domains/') || !runsHere || entry.spec.kind !== 'qemu') return;
+  const options = { name: vm, sharedDisks: entry.spec.sharedDisks };
+  const adopted = yield* op.run(host, { type: 'adoptDomain', options });
+  site.world.sometimes('a domain was adopted again after its record was deleted', adopted.ok);
 }
 
-function repair({ copies, libvirt }: Site, host: SimHost, vm: string, path: string): void {
+/** The rest of the way out for an image's record. It needs a VM that nobody else moves meanwhile. */
+export function* defineAgain(op: Operator, vm: string): Script {
+  const host = op.hostOf(vm);
+  if (host === undefined || !(yield* op.run(host, { type: 'stop', vm, force: true })).ok) return;
+  const isDefined = (yield* nameCurrentDisk(op, vm)) !== undefined;
+  op.site.world.sometimes('a VM was defined again after its record was deleted', isDefined);
+}
+
+/** Returns whether the record was deleted. */
+function repair(site: Site, host: SimHost, vm: string, path: string): boolean {
+  const { copies, libvirt } = site;
   const { records } = storageOf(host);
   records.failing.delete(path);
-  if (records.texts.get(path) !== '') return;
+  if (records.texts.get(path) !== '') return false;
   const isOfDomain = path.includes('/domains/');
   for (const copy of copies.on(host)) {
     const { process } = copy;
@@ -48,5 +65,8 @@ function repair({ copies, libvirt }: Site, host: SimHost, vm: string, path: stri
     if (mustEnd) copies.kill(copy);
   }
   if (isOfDomain) libvirt?.killKeepers(host);
-  if (isOfDomain || path.includes('/disks/')) records.remove(path);
+  const isOfImage = path.includes('/disks/');
+  if (isOfImage) site.unrecordedDisks.add(vm);
+  if (isOfDomain || isOfImage) records.remove(path);
+  return isOfDomain || isOfImage;
 }

@@ -1,0 +1,72 @@
+/**
+ * The hosts that a forced recovery declares off. A fault may add one that the operator has just seen
+ * alive. That host is powered off before the recovered cluster acts, which keeps the statement true.
+ */
+import { absentHosts, recoveryOf } from '../../../src/protocols/recovery/record.ts';
+import type { SimHost } from '../../world/host.ts';
+import type { Call } from '../operator/commands.ts';
+import type { Site } from './site.ts';
+
+export class Absences {
+  /** How many forced recoveries have taken effect. */
+  recoveries = 0;
+  readonly #site: Site;
+  readonly #unlocks = new Map<SimHost, () => void>();
+  /** The commands that have succeeded since every host was known to have the whole log. Null between disasters. */
+  #recent: Call[] | null = null;
+
+  constructor(site: Site) {
+    this.#site = site;
+    const { journal } = site;
+    journal.on('answered', (_, { call, outcome }) => outcome.ok && this.#recent?.push(call));
+    journal.on('agentStarted', (host) => this.#look(host));
+    journal.on('proposed', (host) => this.#look(host));
+  }
+
+  /** From the first sign of a disaster until its last host has rejoined. */
+  get isOpen(): boolean {
+    return this.#recent !== null;
+  }
+
+  get hosts(): readonly SimHost[] {
+    return [...this.#unlocks.keys()];
+  }
+
+  open(): void {
+    this.#recent = [];
+  }
+
+  close(): void {
+    for (const host of this.hosts) this.release(host);
+    this.#recent = null;
+  }
+
+  /** The host stays as it is, off or hung, until it is released. */
+  keep(host: SimHost): void {
+    this.#unlocks.set(host, this.#site.machine(host).lock());
+  }
+
+  release(host: SimHost): void {
+    this.#unlocks.get(host)?.();
+    this.#unlocks.delete(host);
+    this.#site.machine(host).hurry();
+  }
+
+  #look(at: SimHost): void {
+    const { agents, world, journal } = this.#site;
+    const log = this.#recent === null ? undefined : agents.node(at)?.log.machine;
+    if (log === undefined || recoveryOf(log).formerIdentities.length <= this.recoveries) return;
+    this.recoveries = recoveryOf(log).formerIdentities.length;
+    world.sometimes('a cluster was recovered during faults', !this.#site.isCalm);
+    world.sometimes('a cluster was recovered twice', this.recoveries > 1);
+    for (const host of absentHosts(log).map((name) => world.hostNamed(name))) {
+      if (this.#unlocks.has(host)) continue;
+      this.keep(host);
+      world.schedule(world.nowUs, 'fault', host.name, 'declared off', () => {
+        this.#site.machine(host).powerOff(0, false);
+      });
+    }
+    for (const call of this.#recent ?? [])
+      if (this.#unlocks.has(call.host)) journal.note('maybeLost', call.host, { call });
+  }
+}
