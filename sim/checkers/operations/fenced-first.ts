@@ -1,10 +1,11 @@
 /**
- * Checks that a host asks to take over a VM by fencing only if a fencing command succeeded after the
+ * Checks that a host asks for a VM by fencing, and gets it, only if a fencing command succeeded after the
  * VM last ran on the dead host. That must be its own command, unless its own has failed under Raft.
  * A command may run only with a leader, against a host that has been unreachable for `fencing.afterMs`.
  */
 import { FENCING } from '../../operations/site/fencing-device.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
+import type { SimHost } from '../../world/host.ts';
 
 /** An agent looks for dead hosts once a second, and may miss a link that was up for less than two. */
 const NOTICED_US = 2 * SECOND_US;
@@ -32,7 +33,7 @@ export function watchFencing({ journal, world, agents }: Site): void {
     const pair = `${host.name} ${target.name}`;
     const group = agents.node(host)?.ownership.group();
     if (stage === 'succeeded') fencedUs.set(pair, world.nowUs);
-    if (stage === 'failed' && group?.consensus?.engine === 'raft') failed.add(pair);
+    if (stage === 'failed') failed.add(pair);
     if (stage !== 'begun') return;
     if (group?.leader === null)
       world.violate(
@@ -44,19 +45,34 @@ export function watchFencing({ journal, world, agents }: Site): void {
       return;
     world.violate('fenced-first', `${host.name} fences ${target.name}, which it has just heard`);
   });
-  journal.on('proposed', (claimant, { command }) => {
-    if (command.type !== 'claim' || command.operator !== 'fencing') return;
-    const { vm, epoch } = command;
-    const entry = agents.node(claimant)?.ownership.get(vm);
-    // A claim is conditional on its epoch, so one that was overtaken takes nothing.
-    if (entry?.epoch !== epoch) return;
-    const from = entry.owner;
+  const judge = (claimant: SimHost, vm: string, from: string, isRaft: boolean): void => {
     const lastRun = agents.log.starts.findLast((start) => start.vm === vm && start.host === from);
     const hasFenced = (host: string): boolean =>
       (fencedUs.get(`${host} ${from}`) ?? -1) >= (lastRun?.atUs ?? 0);
     if (hasFenced(claimant.name)) return;
-    if (failed.has(`${claimant.name} ${from}`) && world.hosts.some(({ name }) => hasFenced(name)))
-      return;
+    const mayTrust = isRaft && failed.has(`${claimant.name} ${from}`);
+    if (mayTrust && world.hosts.some(({ name }) => hasFenced(name))) return;
     world.violate('fenced-first', `${claimant.name} claimed ${vm} without having fenced ${from}`);
+  };
+  const isRaft = (host: SimHost): boolean =>
+    agents.node(host)?.ownership.group().consensus?.engine === 'raft';
+  /** The claims that were proposed under Raft, by claimant, VM and the epoch that they create. */
+  const trusting = new Set<string>();
+  journal.on('proposed', (claimant, { command }) => {
+    if (command.type !== 'claim' || command.operator !== 'fencing') return;
+    const { vm, epoch } = command;
+    if (isRaft(claimant)) trusting.add(`${claimant.name} ${vm} ${epoch + 1}`);
+    const entry = agents.node(claimant)?.ownership.get(vm);
+    // A claim is conditional on its epoch, so one that was overtaken takes nothing.
+    if (entry?.epoch === epoch) judge(claimant, vm, entry.owner, isRaft(claimant));
+  });
+  /** Only the first host to apply a claim counts, because the others may do so much later. */
+  const applied = new Set<string>();
+  journal.on('entry', (_, { vm, now }) => {
+    if (now?.by.type !== 'claimed' || now.by.operator !== 'fencing') return;
+    const claim = `${now.owner} ${vm} ${now.epoch}`;
+    if (applied.has(claim)) return;
+    applied.add(claim);
+    judge(world.hostNamed(now.owner), vm, now.by.from, trusting.has(claim));
   });
 }
