@@ -4,7 +4,7 @@ import {
   currentDisks,
 } from '../../../src/protocols/ownership/history/current-disks.ts';
 import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
-import { type LogRules, NEWCOMER, type Trial } from './trial.ts';
+import { BYSTANDER, type LogRules, NEWCOMER, type Trial } from './trial.ts';
 
 export const DISK_RULES: LogRules = {
   'a-start-follows-snapshots': (trial) => {
@@ -20,6 +20,24 @@ export const DISK_RULES: LogRules = {
     trial.expect(disks().type === 'unreported', "the source's image still counts as current");
     trial.accepts(trial.ran('/base'));
     trial.expect(placeOf(disks()) === `/base on ${NEWCOMER}`, 'the copy does not count as current');
+  },
+  'a-new-run-inherits-no-drives': (trial) => {
+    const disks = defineOn(trial, '/base');
+    trial.accepts(trial.switchOver({ ...trial.prepare(), copiesDisks: true }));
+    trial.accepts({ type: 'unregister', ...trial.run });
+    trial.accepts({ type: 'register', vm: trial.vm, host: BYSTANDER });
+    trial.expect(disks().type === 'unreported', 'a new start hides an unreported copy');
+    const again = defineOn(trial, '/other');
+    trial.accepts(trial.vouchedClaim());
+    trial.accepts(trial.ran('/unrelated'));
+    const images = trial.log.histories.get(trial.vm)?.images ?? [];
+    const isFollowed = images.some(
+      ({ file, formerFiles }) => file === '/unrelated' && formerFiles.includes('/other'),
+    );
+    trial.expect(
+      !isFollowed && !placeOf(again()).startsWith('/unrelated'),
+      "a drive's name outlives its run",
+    );
   },
   'no-lost-definitions': (trial) => {
     const key = DEFINITION_PREFIX + trial.vm;

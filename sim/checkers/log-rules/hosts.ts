@@ -1,5 +1,6 @@
 /** The log's rules on its hosts and voters. */
-import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
+import { MEMBERS_MIN, quorumOf } from '../../../src/protocols/consensus/quorum.ts';
+import type { EngineName } from '../../../src/protocols/ownership/types.ts';
 import { directoryIdOf, nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 import { BYSTANDER, type LogRules, NEWCOMER } from './trial.ts';
 
@@ -45,12 +46,54 @@ export const HOST_RULES: LogRules = {
   'a-replacement-takes-the-vote': (trial) => {
     for (const seat of ['learner', 'voter'] as const) trial.accepts({ ...SEAT, seat });
     const successor = { ...SEAT, host: BYSTANDER, replaces: { host: NEWCOMER, isFenced: false } };
+    trial.refuses({
+      ...successor,
+      seat: 'learner',
+      replaces: { host: 'stranger', isFenced: true },
+    });
     trial.accepts({ ...successor, seat: 'learner' });
     const commit = trial.switchOver();
     trial.refuses({ ...successor, seat: 'voter' });
     trial.accepts({ ...commit, type: 'abort', reason: '' });
     trial.accepts({ ...successor, seat: 'voter' });
     trial.expect(!trial.log.hosts.has(NEWCOMER), 'a voter and its replacement both vote');
+  },
+  'only-a-sound-motion-counts': (trial) => {
+    const { charter, hosts } = trial.log;
+    hosts.keepVoters(hosts.voters());
+    const [host = ''] = hosts.voters();
+    const consentTo = (engine: EngineName, removed: string | null = null) => {
+      const removes = removed === null ? null : { host: removed, isFenced: false };
+      const names = hosts
+        .list()
+        .flatMap((each) => (engine === 'raft' || each.host === removed ? [] : each.host));
+      const voterKeys = names.map((nodeId) => ({
+        nodeId,
+        group: '',
+        publicKey: '',
+        certificatePem: '',
+        signature: '',
+      }));
+      const motion = { engine, voterKeys, adds: null, removes };
+      return { type: 'consent', era: charter.era.number, host, motion, atMs: 0, why: '' } as const;
+    };
+    const other = trial.isPbft ? 'raft' : 'pbft';
+    trial.refuses(consentTo(charter.era.engine));
+    trial.refuses(consentTo(other, BYSTANDER));
+    trial.refuses(consentTo('pbft', trial.run.host));
+    trial.accepts({ ...SEAT, seat: 'learner' });
+    trial.refuses(consentTo(other));
+    trial.accepts({ ...SEAT, seat: 'none' });
+    if (!trial.isPbft) {
+      if (hosts.voters().length < MEMBERS_MIN) trial.refuses(consentTo(other));
+      return;
+    }
+    const [first = '', ...rest] = hosts.voters().slice(0, quorumOf(hosts.voters().length));
+    for (const each of hosts.voters())
+      trial.accepts({ type: 'withdraw', era: charter.era.number, host: each });
+    trial.accepts({ ...consentTo('pbft', BYSTANDER), host: first });
+    for (const each of rest) trial.accepts({ ...consentTo('pbft', NEWCOMER), host: each });
+    trial.expect(charter.carried === null, 'votes for different motions are counted together');
   },
   'no-cloned-directories': (trial) => {
     const { host } = trial.run;

@@ -1,4 +1,6 @@
 /** The log's rules on who owns a VM. */
+import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
+import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { BYSTANDER, type LogRules, NEWCOMER } from './trial.ts';
 
 export const OWNER_RULES: LogRules = {
@@ -71,6 +73,41 @@ export const OWNER_RULES: LogRules = {
     trial.accepts({ ...stop, ending: 'crashed' });
     trial.accepts(trial.vouchedClaim());
     trial.expect(trial.log.wanted.ends.get(trial.vm)?.ending === 'stopped', 'the stop is lost');
+  },
+  'an-end-belongs-to-its-run': (trial) => {
+    const { vm, log } = trial;
+    const ending = (): string | undefined => log.wanted.ends.get(vm)?.ending;
+    trial.accepts(trial.switchOver());
+    trial.accepts(trial.ran('/a'));
+    const crash = { type: 'ended', ...trial.run, ending: 'crashed', bootId: null } as const;
+    trial.refuses({ ...crash, host: BYSTANDER });
+    trial.refuses({ ...crash, epoch: crash.epoch - 1, ending: 'stopped' });
+    trial.refuses({ ...crash, epoch: crash.epoch + 1 });
+    if (trial.isPbft) trial.refuses({ ...crash, host: BYSTANDER, ending: 'stopped' });
+    trial.accepts(crash);
+    trial.accepts(trial.ran('/a'));
+    trial.expect(ending() === 'crashed', "a run's late report hides its crash");
+    trial.accepts({ type: 'unregister', ...trial.run });
+    trial.accepts({ type: 'register', vm, host: BYSTANDER });
+    trial.accepts(trial.ran('/a'));
+    trial.expect(ending() === undefined, 'a VM that runs again still counts as crashed');
+    trial.accepts({ ...crash, ...trial.run, ending: 'stopped' });
+    trial.accepts({ ...trial.vouchedClaim(), operator: 'ada' });
+    trial.expect(ending() === undefined, "an old stop outranks an operator's claim");
+  },
+  'pbft-words-are-used-once': (trial) => {
+    if (!trial.isPbft) return;
+    const { vm, log } = trial;
+    trial.accepts(trial.vouchedClaim());
+    trial.accepts({ type: 'unregister', ...trial.run });
+    trial.accepts({ type: 'register', vm, host: BYSTANDER });
+    const claim = { type: 'claim', ...trial.run, host: NEWCOMER, operator: 'ada' } as const;
+    const [host = ''] = log.hosts.voters();
+    const vouch = { type: 'vouch', ...trial.run, host, inFavourOf: NEWCOMER } as const;
+    for (const each of [vouch, vouch]) trial.accepts(each);
+    trial.refuses(claim);
+    new AuthorCheck(log).execute(encodeCommand({ type: 'unregister', ...trial.run }), NEWCOMER);
+    trial.expect(log.get(vm) !== null, "a host speaks in another's name");
   },
   'pbft-commits-need-the-source': (trial) => {
     if (!trial.isPbft) return;

@@ -3,6 +3,7 @@
  * of the log would go unseen. These checkers send such commands to copies of the states that a run
  * reaches. Each rule reports under its own name.
  */
+import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
 import type { Site } from '../../operations/site/site.ts';
@@ -12,21 +13,35 @@ import { OWNER_RULES } from './owners.ts';
 import { type LogRules, Trial } from './trial.ts';
 
 export const LOG_RULES: LogRules = { ...OWNER_RULES, ...DISK_RULES, ...HOST_RULES };
-const RULES = Object.entries(LOG_RULES);
 
-/** The rules take turns, one after each successful command of an operator. */
-export function watchLogRules({ journal, world, agents }: Site): void {
-  const random = world.random('log rules');
-  let turn = random.below(RULES.length);
-  journal.on('answered', (host, { outcome }) => {
-    const log = agents.node(host)?.log.machine;
-    const vms = outcome.ok && log !== undefined ? idleVms(log) : [];
-    if (log === undefined || vms.length === 0) return;
-    turn = (turn + 1) % RULES.length;
-    const [name, rule] = RULES[turn] as (typeof RULES)[number];
-    const trial = new Trial(log, vms[random.below(vms.length)] as string);
+export function watchLogRules(site: Site): void {
+  takeTurns(site, 'log', 1, LOG_RULES, (rule, { log }, vm) => {
+    const trial = new Trial(log.machine, vm);
     rule(trial);
-    if (trial.finding !== null) world.violate(`log/${name}`, trial.finding);
+    return trial.finding;
+  });
+}
+
+/** The rules take turns, after one in `oneIn` of the operators' successful commands. `judge` returns a finding. */
+export function takeTurns<Rule>(
+  { journal, world, agents }: Site,
+  kind: string,
+  oneIn: number,
+  byName: Readonly<Record<string, Rule>>,
+  judge: (rule: Rule, node: SpawnedNode, vm: string) => string | null,
+): void {
+  const rules = Object.entries(byName);
+  const random = world.random(`${kind} rules`);
+  let turn = random.below(rules.length);
+  journal.on('answered', (host, { outcome }) => {
+    const node = agents.node(host);
+    const isDue = outcome.ok && node !== null && random.below(oneIn) === 0;
+    const vms = isDue ? idleVms(node.log.machine) : [];
+    if (node === null || vms.length === 0) return;
+    turn = (turn + 1) % rules.length;
+    const [name, rule] = rules[turn] as [string, Rule];
+    const finding = judge(rule, node, vms[random.below(vms.length)] as string);
+    if (finding !== null) world.violate(`${kind}/${name}`, finding);
   });
 }
 

@@ -21,6 +21,8 @@ export function watchHostRules(site: Site): void {
     // With epoch 0, the command only asks who owns the VM.
     if (command.type === 'unregister' && command.epoch > 0)
       judge('gone-first', host, stillRuns(site, host, command));
+    if (command.type === 'dismiss' || (command.type === 'seat' && command.seat === 'learner'))
+      judge('keeps-quorum', host, risksQuorum(site, host, command));
     if (command.type !== 'claim') return;
     judge('no-old-copy', host, revivesCopy(site, host, command));
     if (command.operator !== 'fencing')
@@ -71,6 +73,27 @@ function exceedsOrders(
   return node.view.links.has(owner) && !isSource
     ? `claims ${vm} from ${owner}, which answers`
     : null;
+}
+
+function risksQuorum(
+  { agents }: Site,
+  host: SimHost,
+  command: Proposal<'dismiss' | 'seat'>,
+): string | null {
+  const node = agents.node(host);
+  if (node === null) return null;
+  const { machine } = node.log;
+  const isReached = (name: string): boolean => name === host.name || node.view.links.has(name);
+  const [added, removed] =
+    command.type === 'seat' ? [[command.host], command.replaces] : [[], command];
+  if (!added.every(isReached)) return `gives a vote to ${command.host}, which it cannot reach`;
+  if (removed?.isFenced && isReached(removed.host) && machine.inUse(removed.host).length > 0)
+    return `removes ${removed.host} as fenced, which answers and has VMs`;
+  const voters = [
+    ...new Set([...machine.hosts.voters().filter((each) => each !== removed?.host), ...added]),
+  ];
+  if (2 * voters.filter(isReached).length > voters.length) return null;
+  return `asks for the voters ${voters.join(', ')}, of which it reaches no quorum`;
 }
 
 function lacksEpoch({ agents }: Site, host: SimHost, vm: string): string | null {

@@ -4,6 +4,7 @@
  */
 
 import type { Site } from '../../operations/site/site.ts';
+import { watchCoreRules } from '../core-rules/watch.ts';
 import type { HeldCopies } from '../held-copies.ts';
 import { watchLogRules } from '../log-rules/watch.ts';
 import { OneRunner } from '../one-runner.ts';
@@ -39,6 +40,7 @@ export function watchSite(site: Site): SiteChecks {
   new HealthyVms(site);
   for (const watch of [
     watchAnswers,
+    watchCoreRules,
     watchDrains,
     watchExits,
     watchFencing,

@@ -14,7 +14,7 @@ import { changeGroup } from '../tasks/cluster.ts';
 import { bringUp } from '../tasks/recovery.ts';
 import { demand, holds } from './demand.ts';
 import { tolerated } from './drills.ts';
-import { overwriteSource, useStaleClone } from './volumes.ts';
+import { abortAfterMarks, overwriteSource, useStaleClone } from './volumes.ts';
 
 interface Mishap {
   readonly fits?: (op: Operator, vm: CatalogVm, host: SimHost) => boolean;
@@ -29,6 +29,7 @@ const MISHAPS: readonly Mishap[] = [
   { run: nameWrongHost, fits: (op, _, host) => tolerated(op, host) > 0 },
   { run: removeLastDisks, fits: (op, { name }) => op.hasLocalDisk(name) },
   { run: overwriteSource, fits: (op, { name }) => op.hasLocalDisk(name) },
+  { run: abortAfterMarks, fits: (op, { name }) => op.hasLocalDisk(name) },
   { run: useStaleClone, fits: (op, { name }) => name === 'db' && !op.hasLocalDisk(name) },
   {
     run: loseDestination,

@@ -1,10 +1,12 @@
-/** Mishaps in which a path means another volume than the operator believes. The checkers judge the data. */
+/** Mishaps with a VM's disks, such as a path that means another volume than the operator believes. */
 
+import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
+import { demand, holds } from './demand.ts';
 import { isPbft } from './drills.ts';
 
 /** One host has a snapshot of the shared storage where the others have the storage itself. */
@@ -47,4 +49,27 @@ export function* overwriteSource(op: Operator, { name: vm }: CatalogVm, host: Si
   op.site.world.sometimes('a copy onto its source was refused', !moved.ok);
   storageOf(to).attached.clear();
   image.kind = 'file';
+}
+
+/** The destination's process dies once the source has marked its image stale. A VM that stays must get its image back. */
+export function* abortAfterMarks(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const { copies, agents, world } = op.site;
+  const to = op.pick(op.agents.filter((other) => other !== host));
+  const source = agents.log.vm(vm).runner;
+  const file = source?.block.images[0]?.path;
+  const isMarked = (): boolean => imageRecordsOf(host).about([file ?? ''])[0]?.state === 'left';
+  if (to === undefined || source === null || isMarked()) return;
+  let isMigrating = true;
+  op.begin(host, { type: 'migrate', vm, options: { to: to.name, disks: 'copy' } }, () => {
+    isMigrating = false;
+  });
+  for (let looks = 0; looks < 2_000 && isMigrating && !isMarked(); looks += 1)
+    yield* op.sleep(source.isExecuting ? 0.002 : 0.0002);
+  for (const copy of copies.on(to)) if (copy.process.vm === vm) copies.kill(copy);
+  const wasMarked = isMarked();
+  yield* op.sleep(2);
+  world.sometimes('a migration was aborted after its marks', wasMarked && source.isExecuting);
+  const look = (): string | null =>
+    source.isExecuting && isMarked() ? `${vm} runs on ${file}, which is marked stale` : null;
+  yield* demand(op, 'host/marks-images', 10, holds(op, look));
 }

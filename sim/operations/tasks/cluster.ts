@@ -22,10 +22,15 @@ export function* changeEngine(op: Operator): Script {
   yield* changeGroup(op, at, { type: 'consensus', engine });
 }
 
-/** Adds, replaces or removes a voter, whether or not that is wise. */
+/** Adds, replaces or removes a voter, whether or not that is wise, and sometimes while an agent is away. */
 export function* changeVoters(op: Operator): Script {
   const at = op.pick(op.agents);
   if (at === undefined) return;
+  if (op.chance(25) && op.agents.length === op.site.world.hosts.length) {
+    const away = op.pick(op.agents.filter((host) => host !== at));
+    if (away !== undefined) op.site.machine(away).stopAgent(op.drawUs(0.5, 3));
+    yield* op.sleep(0.3);
+  }
   const members = op.members(at);
   const idle = members.filter(({ vms }) => vms.length === 0);
   const voters = idle.filter(({ vote }) => vote === 'yes');

@@ -45,6 +45,18 @@ const BUGS: Record<string, Bug> = {
   'a-stop-outranks-a-failover': ({ log }) => {
     log.wanted.claimed = (vm) => log.wanted.forget(vm);
   },
+  'an-end-belongs-to-its-run': ({ log }) => {
+    log.wanted.ran = () => {};
+  },
+  'pbft-words-are-used-once': ({ log }) => {
+    log.testimonies.forget = () => {};
+  },
+  'only-a-sound-motion-counts': ({ log }) => {
+    log.charter.apply = () => null;
+  },
+  'a-new-run-inherits-no-drives': ({ log }) => {
+    log.histories.awaitReport = () => {};
+  },
   'pbft-commits-need-the-source': misreads('fence', ({ run }) => ({ host: run.host })),
   'pbft-claims-need-voters': ({ log }) => {
     log.testimonies.forget = () => {};

@@ -1,0 +1,231 @@
+/** What a host's image records must say at each step of a copy, and which images it may boot or overwrite. */
+import { bootSpec, definitionOf } from '../../../src/actors/vms/boot-spec.ts';
+import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
+import type {
+  FoundImage,
+  ImageFacts,
+  ImageRecord,
+  Target,
+} from '../../../src/ports/vmm/disk-images.ts';
+import type { CopiedDisk } from '../../../src/ports/vmm/disk-terms.ts';
+import {
+  claim,
+  depart,
+  type ImageChange,
+  keepForRetry,
+  refuseStale,
+  settle,
+  unclaim,
+} from '../../../src/protocols/vmm/disks/records.ts';
+import { chooseTargets } from '../../../src/protocols/vmm/disks/targets.ts';
+import type { TargetEvidence } from '../../../src/protocols/volumes/overwrite.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import { SimRecordFiles } from '../../hypervisor/record-files.ts';
+import { withDisk } from '../../operations/site/catalog.ts';
+import { type CoreRules, GIB, OWNER, SELF, type Stage } from './stage.ts';
+
+const FILE = '/images/staged.raw';
+const SIZE_BYTES = 4096;
+const WRITTEN_MS = 7;
+const DISK = {
+  name: 'vda',
+  file: FILE,
+  format: 'raw',
+  sizeBytes: SIZE_BYTES,
+  topBytes: SIZE_BYTES,
+  likeness: null,
+  target: FILE,
+  mayOverwrite: false,
+} as CopiedDisk;
+const EVIDENCE = {
+  found: { identity: {} },
+  samples: null,
+  sources: [],
+  usedAs: null,
+} as unknown as TargetEvidence;
+
+/** Keeps only what was written durably, as after a power loss. */
+class DurableFiles extends SimRecordFiles {
+  override write(path: string, text: string, durability?: 'durable'): void {
+    if (durability === 'durable') super.write(path, text, durability);
+  }
+}
+
+/** A host with one image, and the shipped records of it. */
+class Image {
+  readonly texts = new DurableFiles();
+  readonly files: ImageFacts;
+  readonly records: ImageRecords;
+  readonly migration: Pick<ImageRecord, 'vm' | 'epoch' | 'migrationId'>;
+  found: FoundImage = {
+    isDevice: false,
+    isBusy: false,
+    fileBytes: SIZE_BYTES,
+    usedBytes: SIZE_BYTES,
+    writtenMs: WRITTEN_MS,
+    qcow2: null,
+  };
+
+  constructor({ run: { vm, epoch } }: Stage) {
+    this.migration = { vm, epoch, migrationId: 'staged' };
+    this.files = {
+      inspect: () => this.found,
+      identityOf: (file) => file,
+      placeOf: (file) => file,
+      isDevice: () => false,
+      writtenMs: () => this.found.writtenMs,
+      inodeOf: () => null,
+      isOnNetworkStorage: () => false,
+      whyNoPlace: () => null,
+      freeSpaceFor: () => ({ fileSystem: 1, directory: '/', freeBytes: GIB, sizeBytes: GIB }),
+    };
+    this.records = new ImageRecords('/data', { ...this.files, files: this.texts });
+  }
+
+  get isStale(): boolean {
+    return refuses(() => refuseStale(this.records.checked(this.migration.vm), [FILE]));
+  }
+
+  apply(changes: readonly ImageChange[]): void {
+    for (const change of changes) {
+      if (change.type === 'writeRecord') this.records.write(change.record);
+      if (change.type === 'removeRecord') this.records.remove(change.file);
+    }
+  }
+
+  settle(): void {
+    this.apply(settle(this.migration.vm, [FILE], this));
+  }
+
+  depart(): void {
+    this.apply(depart([DISK], this.migration, this.files));
+  }
+
+  /** The image as the target of a migration that begins `later` epochs after the departure. Null if it is refused. */
+  target(later = 1, disk: Partial<CopiedDisk> = {}): Target | null {
+    const { vm, epoch } = this.migration;
+    const incoming = {
+      disk: { ...DISK, recordedEpoch: epoch, ...disk },
+      base: null,
+      hasMedium: false,
+    };
+    const arrival = { ...this, vm, epoch: epoch + later, evidence: new Map([[FILE, EVIDENCE]]) };
+    let target: Target | undefined;
+    refuses(() => ([target] = chooseTargets([incoming], arrival)));
+    return target ?? null;
+  }
+}
+
+function refuses(work: () => unknown): boolean {
+  try {
+    work();
+    return false;
+  } catch (error) {
+    if (error instanceof DwcpError) return true;
+    throw error;
+  }
+}
+
+export const IMAGE_RULES: CoreRules = {
+  'marks-follow-the-image': (fresh) => {
+    const stage = fresh();
+    const image = new Image(stage);
+    const { migration, files } = image;
+    const expectStale = (isStale: boolean, when: string): void =>
+      stage.expect(
+        image.isStale === isStale,
+        `${when}, the image counts as ${isStale ? 'current' : 'stale'}`,
+      );
+    image.depart();
+    expectStale(true, 'after the departure');
+    image.settle();
+    expectStale(false, 'after an aborted departure');
+    image.depart();
+    const target = image.target();
+    if (target === null) return stage.expect(false, 'the VM cannot return to its image');
+    image.apply(claim(target, migration, files));
+    stage.expect(
+      image.target()?.holds === 'unknown',
+      'a partly overwritten image counts as unchanged',
+    );
+    image.apply(unclaim(target, files));
+    expectStale(true, 'after a return that never began');
+    image.apply(keepForRetry(target, migration, files, true));
+    expectStale(true, 'after a failed copy');
+    stage.expect(
+      !image.records.about([FILE])[0]?.isAbandoned,
+      "an earlier stay's image may be deleted",
+    );
+    image.settle();
+    expectStale(false, 'after the arrival');
+    const steps = claim({ ...target, holds: 'zeros' }, migration, files);
+    image.apply(
+      steps.slice(
+        0,
+        steps.findIndex(({ type }) => type === 'resizeFile'),
+      ),
+    );
+    expectStale(true, 'when it is emptied');
+    image.settle();
+    for (const path of image.texts.texts.keys()) image.texts.texts.set(path, '');
+    expectStale(true, 'with an unreadable record');
+  },
+  'only-a-stale-image-is-overwritten': (fresh) => {
+    const stage = fresh();
+    const image = new Image(stage);
+    const { found } = image;
+    stage.expect(image.target() === null, "a stranger's file is overwritten");
+    image.depart();
+    stage.expect(image.target()?.holds === 'departure', 'an unchanged image is not recognised');
+    const doubtful = [image.target(2), image.target(1, { recordedEpoch: null })];
+    stage.expect(
+      doubtful.every((each) => each?.holds === 'unknown'),
+      'an image of another stay counts as the last',
+    );
+    stage.expect(image.target(1, { name: 'vdb' }) === null, "another disk's image is overwritten");
+    for (const change of [{ isBusy: true }, { writtenMs: WRITTEN_MS + 1 }]) {
+      image.found = { ...found, ...change };
+      stage.expect(
+        image.target() === null,
+        `an image with ${JSON.stringify(change)} is overwritten`,
+      );
+    }
+    image.found = found;
+    image.settle();
+    stage.expect(image.target() === null, 'an image with the last writes is overwritten');
+  },
+  'a-boot-uses-the-current-image': (fresh) => {
+    const stage = fresh();
+    const { vm, log: machine } = stage;
+    if (machine.documents.byKey.get(`vm/${vm}`)?.text.includes('"unconfirmed"')) return;
+    stage.accepts(stage.ran(FILE));
+    const facts = { self: OWNER, machine, lastImageEpoch: () => 0 };
+    const spec = withDisk(
+      { kind: 'qemu', args: ['-m', '1M'], sharedDisks: [], localDisks: [] },
+      { path: FILE, format: 'raw' },
+      false,
+    );
+    const definition = definitionOf(vm, { ...spec, disksAreCurrent: true }, facts);
+    const fileOn = (self: string): string | undefined => {
+      let booted = '';
+      refuses(() => (booted = JSON.stringify(bootSpec(vm, definition, self, { ...facts, self }))));
+      return /file=([^,]+)/.exec(booted)?.[1];
+    };
+    const expect = (host: string | null, file: string, when: string): void => {
+      const isRight = [OWNER, SELF].every(
+        (each) => fileOn(each) === (each === host ? file : undefined),
+      );
+      stage.expect(
+        isRight,
+        `${when}, it would boot ${fileOn(OWNER)} on the source and ${fileOn(SELF)} on the destination`,
+      );
+    };
+    expect(OWNER, FILE, 'as defined');
+    stage.accepts(stage.switchOver({ ...stage.prepare(), copiesDisks: true }));
+    expect(null, FILE, 'after an unreported copy');
+    for (const file of [FILE, '/images/overlay.raw']) {
+      stage.accepts(stage.ran(file));
+      expect(SELF, file, `after a report of ${file}`);
+    }
+  },
+};

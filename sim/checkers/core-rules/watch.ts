@@ -1,0 +1,45 @@
+/** The rules of the cores that decide about VMs and voters. Each reports under its own name. */
+import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import type { HostKnowledge } from '../../../src/protocols/vms/procedure.ts';
+import type { Site } from '../../operations/site/site.ts';
+import { takeTurns } from '../log-rules/watch.ts';
+import { CLAIM_RULES } from './claims.ts';
+import { FAILOVER_RULES } from './failover.ts';
+import { FENCING_RULES } from './fencing.ts';
+import { IMAGE_RULES } from './images.ts';
+import { PLAN_RULES } from './plans.ts';
+import { type CoreRules, Stage } from './stage.ts';
+import { START_RULES } from './starts.ts';
+import { VOTER_RULES } from './voters.ts';
+
+export const CORE_RULES: CoreRules = {
+  ...FENCING_RULES,
+  ...FAILOVER_RULES,
+  ...CLAIM_RULES,
+  ...START_RULES,
+  ...IMAGE_RULES,
+  ...PLAN_RULES,
+  ...VOTER_RULES,
+};
+
+export function watchCoreRules(site: Site): void {
+  takeTurns(site, 'core', 3, CORE_RULES, (rule, { log, vms }, vm) =>
+    tryRule(rule, log.machine, vm, vms.known),
+  );
+}
+
+/** Returns the first thing that went against the rule, on any of its stages. */
+export function tryRule(
+  rule: CoreRules[string],
+  log: OwnershipMachine,
+  vm: string,
+  known: HostKnowledge,
+): string | null {
+  const stages: Stage[] = [];
+  rule(() => {
+    const stage = new Stage(log, vm, known);
+    stages.push(stage);
+    return stage;
+  });
+  return stages.find(({ finding }) => finding !== null)?.finding ?? null;
+}
