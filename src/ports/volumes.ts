@@ -58,6 +58,13 @@ export interface VolumeHost {
   /** Durably adds a new token beside the file. The volume itself is never written. */
   writeProbe(file: string, purpose: ProbePurpose, done: Completion<string | null>): void;
   sample(file: string, depth: SampleDepth, done: Completion<Samples | null>): void;
+  /** The disks and backing files of all domains of this host's libvirt, managed or not. */
+  domainFiles?(): readonly DomainFile[];
+}
+
+export interface DomainFile {
+  readonly vm: string;
+  readonly file: string;
 }
 
 export interface NamedVolume {

@@ -8,7 +8,7 @@ import { after, afterEach, before, test } from 'node:test';
 import type { MigrateOptions } from '../../src/api.ts';
 import { diskOptions } from '../../src/cli/disk-options.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
-import { loopDevice, MIB, testQemu } from '../disks/images.ts';
+import { loopDevice, MIB, makeQcow2, testQemu } from '../disks/images.ts';
 import { settled } from '../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../util/separate-hosts.ts';
 import { until } from '../util/until.ts';
@@ -165,4 +165,15 @@ test('a copy at a shared path takes no migration, and no start until it is decla
   await on('b').defineVm('db', current);
   await on('b').startVm('db', 'b');
   assert.ok(fs.readFileSync(at('a', 'nfs/db.raw')).equals(DATA));
+});
+
+test('an overlay does not migrate onto another device of the name of its backing file', async (t) => {
+  if (!attach('base', 'a', DATA) || !attach('base', 'b', OTHER)) return t.skip(NO_LOOP);
+  const top = join(cluster.shared, 'top.qcow2');
+  await makeQcow2(top, MIB, local('base'));
+  const spec = specOf(top, true);
+  const args = spec.args.map((arg) => arg.replace('format=raw', 'format=qcow2'));
+  await on('a').defineVm('thin', { ...spec, args, sharedDisks: [top, local('base')] });
+  await on('a').startVm('thin', 'a');
+  await refused('thin', {}, /a backing file of disk "vda", has other content/);
 });

@@ -4,6 +4,7 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
+import { domainFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
 import { memoryGuest } from '../../hypervisors/memory-guest.ts';
 import { requireMounts } from '../../hypervisors/mounts.ts';
 import { readTemplates, refuseOtherTemplates } from '../../hypervisors/qemu/disks/templates.ts';
@@ -29,7 +30,10 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
   const devices = new Map(Object.entries(fencing?.hosts ?? {}));
   return {
     bootId: kernelBootId() || 'unknown',
-    volumes: realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
+    volumes: {
+      ...realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
+      domainFiles: () => domainFiles(options.libvirt?.socket),
+    },
     check: (vm, spec) => {
       const checked = outcomeOf(() => handle(vm, spec).check?.());
       return checked.ok ? null : checked.error;

@@ -5,7 +5,7 @@
  */
 
 import { z } from 'zod';
-import { findVolume, identify } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { findVolume, identify, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
@@ -16,30 +16,29 @@ import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
 import {
+  type BackingVolume,
+  backingToCheck,
   refusalOfVolume,
   type VolumeRecord,
   volumesToCheck,
+  wrongVolume,
 } from '../../protocols/volumes/boot.ts';
-import {
-  isIdentified,
-  needsRenewal,
-  overlaps,
-  recognise,
-} from '../../protocols/volumes/identity.ts';
-import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
+import { isIdentified, needsRenewal, recognise } from '../../protocols/volumes/identity.ts';
+import { type Completion, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
-import { definedDisks } from '../definitions/defined-disks.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { amount, name } from '../schemas.ts';
+import { refuseOtherWriter } from './writers.ts';
 
+const sampled = z.object({ top: z.string().optional(), summary: z.string().optional() });
 const RECORDS: DocumentKind<VolumeRecord> = {
   prefix: 'volumes/',
   schema: z.object({
     host: name,
     revision: amount,
     volumes: z.array(namedVolumeSchema).max(VOLUMES_MAX),
-    backing: z.array(namedVolumeSchema).max(VOLUMES_MAX),
+    backing: z.array(namedVolumeSchema.and(sampled)).max(VOLUMES_MAX),
     provenShared: z.array(z.string()).max(VOLUMES_MAX),
   }),
 };
@@ -59,6 +58,8 @@ interface Recording {
   readonly provenShared: Set<string>;
   /** The `FoundVolume.localId` that each path had while its probe was there. */
   readonly localIds: Map<string, string>;
+  /** The samples of backing files, by their chain. Only a commit writes to them, and it shortens that. */
+  readonly summaries: Map<string, string | undefined>;
 }
 
 /** Returns those of the files that some other host provably sees. */
@@ -119,10 +120,17 @@ export class VolumeRegistry {
 
   /** Throws if a path of the VM leads to another volume here than the VM last wrote to. */
   *checkBoot(vm: string, spec: StoredSpec): Steps<void> {
+    if (spec.kind === 'memory' || this.#isPbft) return;
     const record = this.#records.get(vm);
-    if (record === null || spec.kind === 'memory' || this.#isPbft) return;
     const { self: host, applied } = this.#parts;
-    if (spec.kind === 'libvirt') this.#refuseOtherWriter(vm, spec, record);
+    const log = {
+      self: host,
+      machine: applied.machine,
+      records: this.#records,
+      definitions: this.#definitions,
+    };
+    yield* refuseOtherWriter(this.#host, log, vm, spec);
+    if (record === null) return;
     // An adoption vouches only for the volumes of its own host.
     const currentAt = spec.kind === 'libvirt' && spec.host === host ? spec.currentAt : undefined;
     const isAtItsDisks =
@@ -133,6 +141,29 @@ export class VolumeRegistry {
       const refusal = refusalOfVolume(boot, record, volume, found);
       if (refusal !== null) throw refusal;
     }
+    for (const { file, identity, top, summary } of backingToCheck(boot, record)) {
+      if (recognise(identity, yield* findVolume(this.#host, file)) !== 'different') continue;
+      const samples = yield* samplesOf(this.#host, file, 'quick');
+      if (samples === null || samples.summary === summary) continue;
+      const what = `${file}, a backing file of ${top}, has other content on ${host} than "${vm}" last read on ${record.host}`;
+      throw wrongVolume(boot, what);
+    }
+  }
+
+  /**
+   * The declared disks of a domain that only its home can vouch for, because the log lacks their
+   * identities or an operator has overruled them. Null if the domain is at home.
+   */
+  unlogged(vm: string, spec: DomainSpec): { home: string; files: readonly string[] } | null {
+    const home = homeOf(spec, this.#parts.applied.machine.histories.get(vm));
+    if (home === null || home === this.#parts.self) return null;
+    const record = this.#isPbft ? null : this.#records.get(vm);
+    const logged =
+      record !== null && (spec.currentAt ?? -1) < record.revision ? record.volumes : [];
+    const files = filesOf(spec)
+      .filter((file) => isDeclaredShared(file, spec.sharedDisks))
+      .filter((file) => !logged.some((volume) => volume.file === file));
+    return { home, files };
   }
 
   /** What a copy of the disks of `vm` to this host must respect. */
@@ -183,6 +214,7 @@ export class VolumeRegistry {
       dueUs: 0,
       identified,
       localIds: new Map(),
+      summaries: new Map(),
       provenShared: new Set(provenShared),
     };
   }
@@ -201,10 +233,8 @@ export class VolumeRegistry {
       const volume = yield* this.#renew(file, isShared || provenShared.has(file), recording);
       if (volume !== undefined) volumes.push(volume);
     }
-    const backing = yield* identify(
-      this.#host,
-      images.flatMap(({ backingFiles }) => backingFiles),
-    );
+    const backing: BackingVolume[] = [];
+    for (const image of images) backing.push(...(yield* this.#backingOf(image, recording)));
     const record = RECORDS.schema.parse({
       host: this.#parts.self,
       revision,
@@ -217,6 +247,22 @@ export class VolumeRegistry {
     if (JSON.stringify(record) === JSON.stringify(logged)) return;
     if (logged === null) this.#prune();
     yield* call<void>((done) => this.#records.put(vm, record, done));
+  }
+
+  *#backingOf(
+    { file: top, backingFiles, isShared }: OpenImage,
+    { summaries }: Recording,
+  ): Steps<readonly BackingVolume[]> {
+    const volumes = yield* identify(this.#host, backingFiles);
+    if (!isShared) return volumes;
+    const backing: BackingVolume[] = [];
+    for (const volume of volumes) {
+      const key = JSON.stringify([volume, backingFiles]);
+      if (!summaries.has(key))
+        summaries.set(key, (yield* samplesOf(this.#host, volume.file, 'quick'))?.summary);
+      backing.push({ ...volume, top, summary: summaries.get(key) });
+    }
+    return backing;
   }
 
   /** The volume's identity, which is taken again only if the last one no longer serves. */
@@ -252,24 +298,6 @@ export class VolumeRegistry {
       if ((yield* this.#findShared(chain)).length < chain.length) continue;
       for (const each of chain) provenShared.add(each);
       identified.delete(file);
-    }
-  }
-
-  /** The search for other writers goes by declarations, so it would miss these disks. */
-  #refuseOtherWriter(vm: string, spec: DomainSpec, { volumes, provenShared }: VolumeRecord): void {
-    const { self, applied } = this.#parts;
-    const others = applied.machine.list().filter((each) => each.vm !== vm && each.owner !== self);
-    for (const { location: file, isShareable } of definedDisks(spec)) {
-      const own = volumes.find((each) => each.file === file && provenShared.includes(file));
-      if (own === undefined || isShareable) continue;
-      const writer = others.find((other) =>
-        this.#records
-          .get(other.vm)
-          ?.volumes.some(({ identity }) => overlaps(identity, own.identity)),
-      );
-      if (writer === undefined) continue;
-      const what = `"${vm}" cannot start on ${self}: "${writer.vm}" on ${writer.owner} uses its disk ${file}`;
-      throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: 'Give each VM a disk of its own.' });
     }
   }
 

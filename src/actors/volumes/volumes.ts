@@ -1,12 +1,17 @@
 /** Everything that a node does with the identities of volumes, for every kind of VM. */
 
+import { readDiskTerms } from '../../hypervisors/vmm/disk-terms.ts';
+import { forAllSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
+import { identify } from '../../hypervisors/vmm/volumes/inspect.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { VolumeHost } from '../../ports/volumes.ts';
+import { wrongVolume } from '../../protocols/volumes/boot.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
-import { type CallNews, callActor, tell } from '../calls.ts';
+import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
 import type { ShelfParts } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
@@ -22,11 +27,19 @@ import {
   unprovenIn,
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
+import {
+  answerAboutTarget,
+  refuseUsedTargets,
+  type TargetQuestion,
+  targetQuestionSchema,
+} from './target-users.ts';
 
 /** The prefix of the calls between hosts, and the link feature of a host that answers them. */
 export const VOLUMES = 'volumes';
 /** The VM is frozen while its volumes are sampled, so storage that hangs must not hold it up. */
 const SAMPLE_WITHIN_US = 10_000_000;
+/** For a host that a start or a migration can do without. Both are awaited for much longer. */
+const ANSWER_WITHIN_MS = 5_000;
 const PEERS_ASKED_MAX = 8;
 
 export interface VolumesParts extends ShelfParts {
@@ -47,13 +60,13 @@ export class HostVolumes {
     this.registry = new VolumeRegistry(parts, host, (files) => this.#findShared(files));
     const actor = callActor({
       send: (peer, body) => parts.links.send(peer, { from: VOLUMES, to: VOLUMES, body }),
-      serve: (said, done) => runSteps(host.clock, answerPeer(host, said), done),
+      serve: (said, done) => runSteps(host.clock, this.#answer(said), done),
     });
     this.calls = actors.spawn({ ...actor, name: VOLUMES });
   }
 
   checkBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
-    runSteps(this.#host.clock, this.registry.checkBoot(vm, spec), done);
+    runSteps(this.#host.clock, this.#checkBoot(vm, spec), done);
   }
 
   /** `guest` must have `describe` and `images`. */
@@ -62,26 +75,87 @@ export class HostVolumes {
     wishes: MigrationRequestOptions & { readonly to: string },
     done: Completion<GuestDescription>,
   ): void {
-    runSteps(this.#host.clock, describeWithVolumes(this.#route(wishes.to), guest, wishes), done);
+    runSteps(this.#host.clock, this.#describe(guest, wishes), done);
   }
 
   /** The last check before a frozen VM is handed to `to`. Completes at once if all was proven. */
   checkFrozen(to: string, launchJson: string, done: Completion<void>): void {
     const unproven = unprovenIn(launchJson);
     if (unproven.length === 0) return done(succeeded(undefined));
-    const { clock } = this.#host;
-    let isLate = false;
-    const timer = clock.setTimer(clock.nowUs() + SAMPLE_WITHIN_US, () => {
-      isLate = true;
+    const late = (): DwcpError => {
       const files = unproven.map(({ file }) => file).join(', ');
       const what = `${this.#parts.self} and ${to} could not compare ${files} in time`;
       const hint = 'Check that the storage answers on both hosts, and migrate again.';
-      done(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })));
-    });
-    runSteps(clock, compareFlushed(this.#route(to), unproven), (outcome) => {
-      timer.cancel();
-      if (!isLate) done(outcome);
-    });
+      return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
+    };
+    const comparing = compareFlushed(this.#route(to), unproven);
+    withinTime(this.#host.clock, SAMPLE_WITHIN_US, comparing, late, done);
+  }
+
+  #answer(said: unknown): Steps<unknown> {
+    const { data: question } = targetQuestionSchema.safeParse(said);
+    return question ? answerAboutTarget(this.#host, question) : answerPeer(this.#host, said);
+  }
+
+  *#describe(
+    guest: Guest,
+    wishes: MigrationRequestOptions & { readonly to: string },
+  ): Steps<GuestDescription> {
+    const { to } = wishes;
+    const description = yield* describeWithVolumes(this.#route(to), guest, wishes);
+    if (!wishes.overwriteDisks) return description;
+    const { self, view } = this.#parts;
+    const migration = { vm: description.name, to, hosts: [self, ...view.links.keys()] };
+    const { copied } = readDiskTerms(description);
+    yield* refuseUsedTargets(this.#askHosts.bind(this), migration, copied);
+    return description;
+  }
+
+  *#askHosts(
+    hosts: readonly string[],
+    request: TargetQuestion,
+  ): Steps<ReadonlyMap<string, unknown>> {
+    const { self, links, random } = this.#parts;
+    const answers = new Map<string, unknown>();
+    const ask = (peer: string, done: Completion<unknown>): void => {
+      if (peer === self)
+        return withinTime(
+          this.#host.clock,
+          ANSWER_WITHIN_MS * 1000,
+          this.#answer(request),
+          () => unanswered(self),
+          done,
+        );
+      const id = randomHex(random, 8);
+      const timeoutMs = ANSWER_WITHIN_MS;
+      tell(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done);
+    };
+    const able = hosts.filter((host) => host === self || links.featuresOf(host)?.includes(VOLUMES));
+    const note = (host: string, done: Completion<void>): void =>
+      ask(host, (said) => {
+        if (said.ok) answers.set(host, said.value);
+        done(succeeded(undefined));
+      });
+    yield* call<void>((done) => forAllSettled(able, note, done));
+    return answers;
+  }
+
+  /** A home that is down or too old to answer cannot prevent a start. */
+  *#checkBoot(vm: string, spec: StoredSpec): Steps<void> {
+    yield* this.registry.checkBoot(vm, spec);
+    const unlogged = spec.kind === 'libvirt' ? this.registry.unlogged(vm, spec) : null;
+    const { self: host, links } = this.#parts;
+    if (unlogged === null || !links.featuresOf(unlogged.home)?.includes(VOLUMES)) return;
+    const { home, files } = unlogged;
+    const volumes = yield* identify(this.#host, files, 'migration');
+    if (volumes.length === 0) return;
+    const compared = yield* tryCall<readonly Compared[]>((done) =>
+      runSteps(this.#host.clock, this.#compare(home, volumes, ANSWER_WITHIN_MS), done),
+    );
+    const other = compared.ok && compared.value.find(({ verdict }) => verdict === 'different');
+    if (!other) return;
+    const what = `${other.file} on ${host} is not the volume that "${vm}" has on ${home}`;
+    throw wrongVolume({ vm, kind: 'libvirt', host }, what);
   }
 
   *#findShared(files: readonly string[]): Steps<readonly string[]> {
@@ -104,14 +178,36 @@ export class HostVolumes {
     return { host: this.#host, from, to, isOlder, compare: (asked) => this.#compare(to, asked) };
   }
 
-  *#compare(peer: string, request: readonly Question[]): Steps<readonly Compared[]> {
+  *#compare(
+    peer: string,
+    request: readonly Question[],
+    timeoutMs?: number,
+  ): Steps<readonly Compared[]> {
     if (request.length === 0) return [];
     const { links, random } = this.#parts;
     if (links.featuresOf(peer) === null) throw linkDown(peer);
     const id = randomHex(random, 8);
     const said = yield* call((done) =>
-      tell(this.calls, { type: 'call', id, peer, request, done }, done),
+      tell(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done),
     );
     return readAnswers(request, said);
   }
+}
+
+function withinTime<T>(
+  clock: Clock,
+  limitUs: number,
+  steps: Steps<T>,
+  late: () => DwcpError,
+  done: Completion<T>,
+): void {
+  let isLate = false;
+  const timer = clock.setTimer(clock.nowUs() + limitUs, () => {
+    isLate = true;
+    done(failed(late()));
+  });
+  runSteps(clock, steps, (outcome) => {
+    timer.cancel();
+    if (!isLate) done(outcome);
+  });
 }

@@ -6,12 +6,20 @@ import { isDeclaredShared } from '../libvirt/definition.ts';
 import { isCephImage, shownName } from '../vmm/disks/ceph-names.ts';
 import { hasSameInode, recognise } from './identity.ts';
 
+/** Releases before the samples logged neither `top` nor `summary`. */
+export interface BackingVolume extends NamedVolume {
+  /** The image that the VM writes to above it. */
+  readonly top?: string | undefined;
+  /** Of its quick samples, by which a copy on another host is recognised. */
+  readonly summary?: string | undefined;
+}
+
 /** A VM's volumes in the log, as `host` saw them at this `revision` of the VM's history. */
 export interface VolumeRecord {
   readonly host: string;
   readonly revision: number;
   readonly volumes: readonly NamedVolume[];
-  readonly backing: readonly NamedVolume[];
+  readonly backing: readonly BackingVolume[];
   /** The disks of a domain that nobody declared shared, but that another host provably sees. */
   readonly provenShared: readonly string[];
 }
@@ -40,6 +48,15 @@ export function volumesToCheck(boot: Boot, record: VolumeRecord): readonly Named
   });
 }
 
+/** The backing files under shared images. A plain QEMU VM's definition has the undeclared ones. */
+export function backingToCheck(boot: Boot, record: VolumeRecord): readonly BackingVolume[] {
+  if (record.host === boot.host || (boot.currentAt ?? -1) >= record.revision) return [];
+  const isDeclared = (file: string): boolean => isDeclaredShared(file, boot.sharedDisks);
+  return record.backing
+    .filter(({ top = '', summary }) => summary && boot.files.includes(top) && isDeclared(top))
+    .filter(({ file }) => boot.kind === 'libvirt' || isDeclared(file));
+}
+
 /** A declared volume that is missing is no reason to refuse, because a hook may yet activate it. */
 export function refusalOfVolume(
   boot: Boot,
@@ -47,12 +64,19 @@ export function refusalOfVolume(
   { file, identity }: NamedVolume,
   found: FoundVolume | null,
 ): DwcpError | null {
-  const { vm, kind, host } = boot;
+  const { vm, host } = boot;
   const verdict = recognise(identity, found);
   if (needsProof(boot, record, file) ? verdict === 'same' : verdict !== 'different') return null;
   const hasOnlyLostProbe = record.host === host && found && hasSameInode(identity, found.identity);
   if (hasOnlyLostProbe) return null;
   const what = `${shownName(file)} on ${host} is not the volume that "${vm}" last wrote to on ${record.host}`;
+  return wrongVolume(boot, what);
+}
+
+export function wrongVolume(
+  { vm, kind, host }: Pick<Boot, 'vm' | 'kind' | 'host'>,
+  what: string,
+): DwcpError {
   const command = kind === 'libvirt' ? 'adopt --libvirt' : 'define';
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Mount or attach the right storage on ${host}, or start the VM on a host that has it. Only if you moved its latest data to this volume yourself, repeat "dwcp vm ${command} ${shellQuote(vm)}" with --disks-are-current.`,

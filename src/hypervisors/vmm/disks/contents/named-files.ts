@@ -90,9 +90,9 @@ export async function describeFiles(
   for (const { file, use, user } of [...diskFiles(parts), ...bootFiles(parts, remarks)]) {
     const openAs = lost.get(file) ?? null;
     const isDeclared = declared.includes(file) && openAs === null;
-    // Another host may be writing to a shared device, and it has no stamp that would prove anything.
-    if (!file.startsWith('/') || lost.get(file) === null || (isDeclared && isDevice(file)))
-      continue;
+    // Another host may be writing to a shared device, unless it is a backing file.
+    const mayChange = isDeclared && use !== 'backing' && isDevice(file);
+    if (!file.startsWith('/') || lost.get(file) === null || mayChange) continue;
     const isShared = openAs === null && (isDeclared || (await seemsShared(file, declared)));
     const content = await readContent(openAs ?? file, isShared);
     if (content !== null) named.push({ file, use, user, content, isDeclared, openAs });

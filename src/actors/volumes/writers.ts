@@ -1,0 +1,82 @@
+/**
+ * Refuses a start while another VM writes to one of its volumes, by their identities. The search by
+ * paths (`protocols/vms/disk-writers.ts`) misses a device that has another name here, a part of one,
+ * and a disk that nobody declared shared.
+ */
+import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
+import type { StoredSpec } from '../../ports/vms.ts';
+import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { shownName } from '../../protocols/vmm/disks/ceph-names.ts';
+import type { VolumeRecord } from '../../protocols/volumes/boot.ts';
+import { isIdentified, mayHold, overlaps } from '../../protocols/volumes/identity.ts';
+import { DwcpError } from '../../util/errors.ts';
+import type { Steps } from '../../util/steps.ts';
+import type { Shelf } from '../consensus/shelf.ts';
+import { definedDisks } from '../definitions/defined-disks.ts';
+import type { Definition } from '../definitions/definition.ts';
+
+export interface WritersLog {
+  readonly self: string;
+  readonly machine: OwnershipMachine;
+  readonly records: Shelf<VolumeRecord>;
+  readonly definitions: Shelf<Definition>;
+}
+
+/** A volume that a running VM writes to. */
+interface WrittenVolume extends NamedVolume {
+  readonly vm: string;
+  readonly owner: string;
+  readonly isShareable: boolean;
+}
+
+export function* refuseOtherWriter(
+  host: VolumeHost,
+  log: WritersLog,
+  vm: string,
+  spec: StoredSpec,
+): Steps<void> {
+  const { self } = log;
+  const record = log.records.get(vm);
+  const written = writtenByOthers(log, vm);
+  const devices = written.filter(({ identity }) => identity.isDevice && isIdentified(identity));
+  for (const { location: file, isShareable } of definedDisks(spec)) {
+    // A clone of a file system keeps its inodes, so a file needs the proof that it is shared.
+    const proven = record?.volumes.find(
+      (each) => each.file === file && record.provenShared.includes(file),
+    );
+    const isAsked = devices.length > 0 && file.startsWith('/');
+    const found = isAsked ? yield* findVolume(host, file) : null;
+    const writer = [
+      ...written.filter(
+        ({ owner, identity }) => owner !== self && proven && overlaps(identity, proven.identity),
+      ),
+      ...devices.filter(({ identity }) => found && mayHold(found, identity, false)),
+    ].find((other) => !(isShareable && other.isShareable));
+    if (writer === undefined) continue;
+    const what = `"${vm}" cannot start on ${self}: "${writer.vm}" on ${writer.owner} uses its disk ${file}`;
+    const hint = `Give each VM a disk of its own. "${writer.vm}" knows that one as ${shownName(writer.file)}.`;
+    throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
+  }
+}
+
+/** Leaves out the host that still owns `vm`, because a failover powers that off before the boot. */
+function writtenByOthers(
+  { self, machine, records, definitions }: WritersLog,
+  vm: string,
+): readonly WrittenVolume[] {
+  const fenced = machine.get(vm)?.owner;
+  return machine.list().flatMap(({ vm: other, owner }) => {
+    if (other === vm || (owner === fenced && owner !== self)) return [];
+    const { images = [], isSameRun } = machine.histories.get(other) ?? {};
+    const spec = definitions.get(other)?.spec;
+    const defined = spec ? definedDisks(spec) : [];
+    return (records.get(other)?.volumes ?? []).flatMap((volume) => {
+      const disk = defined.find(({ location }) => location === volume.file);
+      const isOpen = isSameRun
+        ? images.some(({ file, drive }) => file === volume.file && drive !== null)
+        : disk !== undefined;
+      return isOpen ? { ...volume, vm: other, owner, isShareable: disk?.isShareable ?? true } : [];
+    });
+  });
+}

@@ -1,0 +1,32 @@
+/** Lists the disks of this host's domains from libvirt's files, which are there whether or not it runs. */
+
+import { DEFAULT_LIBVIRT_SOCKET } from '../../../ports/libvirt/daemon.ts';
+import type { DomainFile } from '../../../ports/volumes.ts';
+import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
+import { placeInPool, withVolumePlaces } from '../../../protocols/libvirt/disks/pool-volumes.ts';
+import { find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
+import { HOST_FILES } from '../../../system/host-files.ts';
+import { outcomeOf } from '../../../util/errors.ts';
+import { readPools } from '../../libvirt-pools.ts';
+import { rootOf } from './installation.ts';
+
+/** The definitions, and the state of running domains, which has their hot-plugged disks. */
+const DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
+
+export function domainFiles(socket: string = DEFAULT_LIBVIRT_SOCKET): readonly DomainFile[] {
+  const root = rootOf(socket);
+  const pools = readPools(HOST_FILES, root);
+  const paths = DIRECTORIES.flatMap((directory) =>
+    HOST_FILES.names(root + directory).map((name) => `${root}${directory}/${name}`),
+  );
+  return paths
+    .filter((path) => path.endsWith('.xml'))
+    .flatMap((path) => {
+      // libvirt too ignores a file that it cannot parse.
+      const parsed = outcomeOf(() => parseXml(HOST_FILES.readText(path) ?? ''));
+      if (!parsed.ok) return [];
+      const domain = find(parsed.value, 'domain') ?? parsed.value;
+      const located = withVolumePlaces(domain, (volume) => placeInPool(volume, pools));
+      return diskFilesOf(located).map((file) => ({ vm: textAt(domain, 'name') ?? '', file }));
+    });
+}

@@ -1,0 +1,193 @@
+/** The checks before a start and an overwrite, on hosts whose paths lead to real files and made-up LUNs. */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, test } from 'node:test';
+import type { ActorHost } from '../../src/actors/host/system.ts';
+import { answerPeer } from '../../src/actors/volumes/comparison.ts';
+import {
+  type AskHosts,
+  answerAboutTarget,
+  refuseUsedTargets,
+} from '../../src/actors/volumes/target-users.ts';
+import { HostVolumes, VOLUMES, type VolumesParts } from '../../src/actors/volumes/volumes.ts';
+import { domainFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
+import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
+import type { DomainSpec } from '../../src/ports/domains.ts';
+import type { Guest } from '../../src/ports/hypervisor.ts';
+import type { VolumeHost } from '../../src/ports/volumes.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { promised } from '../../src/util/promised.ts';
+import { runSteps, type Steps } from '../../src/util/steps.ts';
+import { copiedDisk } from '../disks/images.ts';
+import { until } from '../util/until.ts';
+
+const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-checks-'));
+after(() => fs.rmSync(root, { recursive: true, force: true }));
+const real = realVolumeHost();
+const run = <T>(steps: Steps<T>): Promise<T> =>
+  promised((done) => runSteps(real.clock, steps, done));
+const LUNS: Readonly<Record<string, string>> = {
+  'a/dev/sdb': 'wwid:naa.1',
+  'b/dev/sdc': 'wwid:naa.1',
+  'b/dev/sdc1': 'wwid:naa.1/part:2048',
+  'b/dev/sdb': 'wwid:naa.2',
+};
+
+function write(name: string, text: string): void {
+  fs.mkdirSync(dirname(join(root, name)), { recursive: true });
+  fs.writeFileSync(join(root, name), text);
+}
+
+/** Only `/shared` is the same on all hosts. */
+function hostOf(name: string): VolumeHost {
+  const path = (file: string): string => join(root, file.startsWith('/shared') ? '' : name, file);
+  return {
+    clock: real.clock,
+    machine: name,
+    find: (file, done) => {
+      const lun = LUNS[name + file];
+      if (lun === undefined) return real.find(path(file), done);
+      const identity = { isDevice: true, issued: [lun], inode: null, probe: null };
+      done(succeeded({ identity, probes: null, localId: file, label: '' }));
+    },
+    writeProbe: (file, purpose, done) => real.writeProbe(path(file), purpose, done),
+    // Not every temporary directory has O_DIRECT.
+    sample: (file, _, done) => {
+      const summary = fs.readFileSync(path(file), 'utf8');
+      done(succeeded({ summary, digests: [], isBlank: false, isWhole: true }));
+    },
+    domainFiles: () => domainFiles(path('/run/libvirt/libvirt-sock')),
+  };
+}
+
+function xmlOf(vm: string, file: string, more = ''): string {
+  const disk = `<disk type='file' device='disk'><source file='${file}'/>${more}</disk>`;
+  return `<domain><name>${vm}</name><devices>${disk}</devices></domain>`;
+}
+
+function domain(file: string, sharedDisks: readonly string[], more = ''): DomainSpec {
+  const xml = xmlOf('vm', file, more);
+  return { kind: 'libvirt', uuid: 'u', xml, sharedDisks, host: 'a', epoch: 0, isSaved: false };
+}
+
+/** A log in which VMs run on a, and whose documents every host sees at once. */
+function startCluster() {
+  const byKey = new Map<string, { readonly text: string }>();
+  const histories = new Map<string, object>();
+  const running: { readonly vm: string; readonly owner: string }[] = [];
+  const machine = {
+    documents: { byKey, draftsOf: () => [] },
+    histories: { get: (vm: string) => histories.get(vm) ?? null },
+    charter: { era: { engine: 'raft' } },
+    list: () => running,
+    get: (vm: string) => running.find((each) => each.vm === vm) ?? null,
+  };
+  const propose = (
+    put: { key: string; text: string },
+    _: number,
+    done: Completion<unknown>,
+  ): void => {
+    byKey.set(put.key, put);
+    done(succeeded({ ok: true }));
+  };
+  const tell = (call: { peer: string; request: unknown; done: Completion<unknown> }): string => {
+    runSteps(real.clock, answerPeer(hostOf(call.peer), call.request), call.done);
+    return 'accepted';
+  };
+  const on = (self: string): HostVolumes => {
+    const links = { featuresOf: () => [VOLUMES] };
+    const random = { bytes: () => [] };
+    const parts = {
+      self,
+      applied: { machine },
+      ownership: { propose },
+      links,
+      random,
+      view: { links: new Map() },
+    };
+    const actors = { spawn: () => ({ tell }) };
+    return new HostVolumes(
+      actors as unknown as ActorHost,
+      hostOf(self),
+      parts as unknown as VolumesParts,
+    );
+  };
+  return {
+    running,
+    start: (vm: string, spec: DomainSpec, host: string): Promise<void> =>
+      promised((done) => on(host).checkBoot(vm, spec, done)),
+    async runOnA(
+      vm: string,
+      file: string,
+      isShared: boolean,
+      backingFiles: readonly string[] = [],
+    ) {
+      const images = [{ drive: 'vda', file, format: 'raw', backingFiles, isShared }];
+      histories.set(vm, { lastOwner: 'a', lastEpoch: 0, revision: 1, isSameRun: true, images });
+      running.push({ vm, owner: 'a' });
+      on('a').registry.keepCurrent({ reference: { name: vm, kind: 'libvirt' } } as Guest, images);
+      await until(() => byKey.has(`volumes/${vm}`), 'the volumes are logged');
+    },
+  };
+}
+
+test('no VM starts on a LUN that another writes to, under any name or in part', async () => {
+  const { start, runOnA, running } = startCluster();
+  await runOnA('first', '/dev/sdb', false);
+  const second = (file: string, more = ''): Promise<void> =>
+    start('second', { ...domain(file, [], more), host: 'b' }, 'b');
+  for (const file of ['/dev/sdc', '/dev/sdc1'])
+    await assert.rejects(second(file), /"first" on a uses its disk \/dev\/sdc/);
+  await second('/dev/sdb');
+  await second('/dev/sdc', '<readonly/>');
+  running.pop();
+  await second('/dev/sdc');
+});
+
+test('a domain that was adopted while off starts elsewhere only on its own volumes', async () => {
+  const { start } = startCluster();
+  for (const file of ['a/nfs/off.raw', 'b/nfs/off.raw', 'shared/off.raw']) write(file, 'data');
+  await assert.rejects(start('off', domain('/nfs/off.raw', ['/nfs']), 'b'), {
+    message: '/nfs/off.raw on b is not the volume that "off" has on a',
+  });
+  await assert.rejects(start('off', domain('/dev/sdb', ['/dev']), 'b'), /is not the volume/);
+  await start('off', domain('/nfs/off.raw', ['/nfs']), 'a');
+  await start('off', domain('/shared/off.raw', ['/shared']), 'b');
+});
+
+test('a shared overlay starts on a copy of its backing file, and on no other file', async () => {
+  const { start, runOnA, running } = startCluster();
+  const files = { 'shared/top': '', 'a/base': 'new', 'b/base': 'old', 'c/base': 'new' };
+  for (const [file, text] of Object.entries(files)) write(file, text);
+  await runOnA('thin', '/shared/top', true, ['/base']);
+  running.pop();
+  const spec = domain('/shared/top', ['/shared']);
+  await assert.rejects(start('thin', spec, 'b'), /\/base, a backing file .* other content on b/);
+  await start('thin', spec, 'c');
+  await start('thin', { ...spec, host: 'b', currentAt: 1 }, 'b');
+});
+
+test('the disk of a domain that was never adopted is not overwritten', async () => {
+  write('a/run/libvirt/qemu/db.xml', `<domstatus>${xmlOf('db', '/dev/sdb')}</domstatus>`);
+  write('b/etc/libvirt/qemu/broken.xml', '<domain');
+  write('b/etc/libvirt/qemu/old.xml', xmlOf('old', '/old.raw'));
+  write('b/old.raw', 'data');
+  const ask: AskHosts = function* (hosts, question) {
+    const answers = new Map<string, unknown>();
+    for (const host of hosts) answers.set(host, yield* answerAboutTarget(hostOf(host), question));
+    return answers;
+  };
+  const overwrite = (target: string, vm = 'web'): Promise<void> => {
+    const disk = copiedDisk({ target, mayOverwrite: true });
+    return run(refuseUsedTargets(ask, { vm, to: 'b', hosts: ['a', 'b'] }, [disk]));
+  };
+  await assert.rejects(
+    overwrite('/dev/sdc1'),
+    /"db" has its disk \/dev\/sdb there, as defined on a/,
+  );
+  await assert.rejects(overwrite('/old.raw'), /"old" has its disk/);
+  await overwrite('/old.raw', 'old');
+  await overwrite('/dev/sdb');
+});
