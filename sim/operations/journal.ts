@@ -23,7 +23,10 @@ interface Happenings {
   /** The host sends a command to the log, and gets its outcome. */
   readonly proposed: { readonly command: OwnershipCommand };
   readonly decided: { readonly command: OwnershipCommand };
-  readonly virshStart: { readonly vm: string; readonly stage: 'begun' | 'answered' };
+  readonly virshStart: {
+    readonly start: { readonly vm: string };
+    readonly stage: 'begun' | 'answered';
+  };
   readonly record: RecordStep;
   readonly directoryReplaced: { readonly by: 'nothing' | 'backup' };
   readonly booting: { readonly vm: string; readonly spec: VmSpec };

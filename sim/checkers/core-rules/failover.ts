@@ -5,7 +5,7 @@ import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
 import { COMMAND_FAILED } from '../../../src/protocols/vms/fence.ts';
 import { DropCopies, FenceForPeer, Takeover, Vouch } from '../../../src/protocols/vms/takeover.ts';
-import { succeeded } from '../../../src/util/errors.ts';
+import { failed, succeeded } from '../../../src/util/errors.ts';
 import {
   type CoreRules,
   during,
@@ -164,6 +164,12 @@ export const FAILOVER_RULES: CoreRules = {
     const queue = newQueue();
     stage.expect(tried(queue) === vm, 'the urgent VM is not first');
     stage.expect(tried(queue) === '', 'two rounds run at once');
+    queue.step({ type: 'tried', vm, outcome: failed(failure(COMMAND_FAILED).error) });
+    const rounds = Array.from({ length: 10 }, () => tried(queue));
+    stage.expect(
+      rounds[0] === '' && rounds.includes(vm),
+      'failed fencing is repeated at once, or never',
+    );
     stage.end('stopped');
     stage.expect(tried(newQueue()) === 'a VM', 'a stopped VM fails over');
     stage.group = { ...stage.group, leader: THIRD };

@@ -1,6 +1,6 @@
 /** When a host may run the fencing command, and what its success proves. */
 import type { GroupView } from '../../../src/api.ts';
-import type { Fencing } from '../../../src/ports/vms.ts';
+import type { FenceDevice, Fencing } from '../../../src/ports/vms.ts';
 import { COMMAND_FAILED, Fence, type FenceEffect } from '../../../src/protocols/vms/fence.ts';
 import type { FenceProof } from '../../../src/protocols/vms/procedure.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
@@ -88,6 +88,11 @@ export const FENCING_RULES: CoreRules = {
       stage.expect(!acts(new Death(stage).proveAfter(AFTER_US)), `it fences ${what}`);
     }
     const stage = fresh();
+    const unlisted = { ...FENCING, command: [], hosts: { [THIRD]: {} as FenceDevice } };
+    stage.expect(
+      !acts(new Death(stage, unlisted).proveAfter(AFTER_US)),
+      'it fences a host that has no device',
+    );
     stage.known.recordOf = () => ({ shutdown: 'rebooting', ageMs: FENCING.shutdownMs });
     stage.expect(acts(new Death(stage).proveAfter(AFTER_US)), 'it waits for a reboot for ever');
   },
@@ -146,6 +151,11 @@ export const FENCING_RULES: CoreRules = {
       fence.step({ type: 'commandEnded', run: 1, outcome: succeeded(undefined), nowUs: AFTER_US });
       const { epoch = before } = proofIn(fence.step({ ...asked, vm: stage.vm })) ?? {};
       stage.expect(epoch === before, 'a proof covers a run that began after the command');
+      const retry = fence.step({ ...asked, vm: stage.vm, nowUs: 2 * AFTER_US });
+      stage.expect(
+        !isArriving || has(retry, 'runCommand'),
+        'a VM that arrived late never fails over',
+      );
     }
   },
 };

@@ -94,6 +94,32 @@ export const PLAN_RULES: CoreRules = {
     plan.report({ type: 'moved' });
     stage.expect(plan.ordersAfter(0).length === 0, 'a VM that has just arrived takes no memory');
   },
+  'only-an-evacuation-changes-its-destination': (fresh) => {
+    const stage = fresh();
+    const cluster = stage.clusterOf({ [OWNER]: [stage.vm], [SELF]: [], [THIRD]: [] });
+    for (const type of ['evacuate', 'rebalance'] as const) {
+      for (const isDrained of [true, false]) {
+        const plan = new Evacuation(stage, { type });
+        plan.cluster = { ...cluster, drained: isDrained ? [SELF] : [] };
+        plan.ordersAfter(0);
+        plan.report({ type: 'failed', problem: { ...PROBLEM, code: 'ERR_DWCP_INCOMPATIBLE' } });
+        const to = [5, 5]
+          .flatMap((seconds) => plan.ordersAfter(seconds))
+          .map((order) => order.to)
+          .join();
+        stage.expect(
+          to === (type === 'evacuate' ? THIRD : ''),
+          `a plan to ${type} turns to: ${to}`,
+        );
+      }
+    }
+    const plan = new Evacuation(stage);
+    plan.cluster = stage.clusterOf({ [OWNER]: [], [SELF]: [], [THIRD]: [stage.vm] });
+    stage.expect(
+      plan.ordersAfter(0).length === 0 && plan.move.to === THIRD,
+      'a VM that has left is ordered to move',
+    );
+  },
   'a-plan-runs-once': (fresh) => {
     const stage = fresh();
     const plan = new Evacuation(stage);

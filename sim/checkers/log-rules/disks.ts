@@ -21,6 +21,26 @@ export const DISK_RULES: LogRules = {
     trial.accepts(trial.ran('/base'));
     trial.expect(placeOf(disks()) === `/base on ${NEWCOMER}`, 'the copy does not count as current');
   },
+  'a-doubtful-file-does-not-boot': (trial) => {
+    const { histories } = trial.log;
+    trial.accepts(trial.ran('/base'));
+    const revision = histories.get(trial.vm)?.revision ?? 0;
+    const sharedAs = (file: string): CurrentDisks =>
+      currentDisks(
+        { sharedFiles: [file], localFiles: [], topFiles: [file], revision, areCurrent: false },
+        histories.get(trial.vm),
+      );
+    trial.accepts(trial.switchOver({ ...trial.prepare(), copiesDisks: true }));
+    trial.accepts(trial.ran('/base'));
+    trial.expect(
+      placeOf(sharedAs('/base')) === `/base on ${NEWCOMER}`,
+      'a shared volume counts after its copy',
+    );
+    trial.expect(
+      sharedAs('/link-to-base').type === 'unmatched',
+      'another name hides a copied disk',
+    );
+  },
   'a-new-run-inherits-no-drives': (trial) => {
     const disks = defineOn(trial, '/base');
     trial.accepts(trial.switchOver({ ...trial.prepare(), copiesDisks: true }));

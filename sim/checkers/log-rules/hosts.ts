@@ -32,6 +32,7 @@ export const HOST_RULES: LogRules = {
     trial.accepts(DISMISS);
     trial.refuses(claim);
     trial.refuses(trial.prepare());
+    trial.refuses({ ...SEAT, seat: 'learner' });
     trial.accepts({ type: 'join', host: NEWCOMER });
     trial.expect(!numbers.includes(hosts.numberOf(NEWCOMER) ?? 0), "a host's number is reused");
   },
@@ -39,6 +40,11 @@ export const HOST_RULES: LogRules = {
     trial.refuses({ ...SEAT, seat: 'voter' });
     for (const seat of ['learner', 'voter'] as const) trial.accepts({ ...SEAT, seat });
     trial.refuses({ ...SEAT, seat: 'none' });
+    trial.accepts({ type: 'join', host: NEWCOMER });
+    trial.expect(
+      trial.log.hosts.voters().includes(NEWCOMER),
+      'a repeated join costs a voter its vote',
+    );
     for (const host of trial.log.hosts.voters())
       if (host !== NEWCOMER) trial.accepts({ ...DISMISS, host, isFenced: true });
     trial.refuses(DISMISS);
@@ -80,7 +86,9 @@ export const HOST_RULES: LogRules = {
     const other = trial.isPbft ? 'raft' : 'pbft';
     trial.refuses(consentTo(charter.era.engine));
     trial.refuses(consentTo(other, BYSTANDER));
-    trial.refuses(consentTo('pbft', trial.run.host));
+    const commit = trial.switchOver();
+    trial.refuses(consentTo('pbft', NEWCOMER));
+    trial.accepts({ ...commit, type: 'abort', reason: '' });
     trial.accepts({ ...SEAT, seat: 'learner' });
     trial.refuses(consentTo(other));
     trial.accepts({ ...SEAT, seat: 'none' });

@@ -10,6 +10,9 @@ export const OWNER_RULES: LogRules = {
     trial.refuses({ ...trial.prepare(), from: BYSTANDER });
     trial.refuses({ ...trial.ran('/a'), ...stranger });
     trial.refuses({ type: 'unregister', ...stranger });
+    trial.refuses({ type: 'abort', ...stranger, migrationId: 'unprepared', reason: '' });
+    trial.refuses(trial.prepare(trial.run.host));
+    trial.refuses({ type: 'claim', ...trial.run, operator: 'ada' });
   },
   'only-the-current-epoch': (trial) => {
     const late = { ...trial.run, epoch: trial.run.epoch - 1 };
@@ -53,7 +56,7 @@ export const OWNER_RULES: LogRules = {
   },
   'a-commit-is-final': (trial) => {
     const commit = trial.switchOver();
-    trial.accepts(commit);
+    for (const repeated of [commit, commit]) trial.accepts(repeated);
     trial.refuses({ ...commit, type: 'abort', reason: '' });
     trial.refuses({ ...commit, ...trial.run, type: 'abort', reason: '' });
     trial.refuses({ ...commit, host: BYSTANDER });
@@ -63,6 +66,8 @@ export const OWNER_RULES: LogRules = {
     const commit = trial.switchOver(trial.prepare(BYSTANDER));
     const claim = trial.vouchedClaim();
     trial.accepts(claim);
+    // Under PBFT the first has used up the voters' word.
+    if (!trial.isPbft) trial.accepts(claim);
     trial.refuses({ ...claim, host: BYSTANDER });
     trial.refuses({ ...commit, epoch: trial.run.epoch });
     trial.expect(trial.log.histories.get(vm)?.claimedFrom === host, 'the dead host is forgotten');
@@ -114,6 +119,7 @@ export const OWNER_RULES: LogRules = {
     const { migrationId } = trial.prepare();
     trial.accepts(trial.prepare());
     trial.refuses({ type: 'fence', ...trial.run, host: NEWCOMER, inFavourOf: migrationId });
+    trial.refuses({ type: 'fence', ...trial.run, inFavourOf: 'another migration' });
     trial.refuses({ type: 'commit', ...trial.run, host: NEWCOMER, migrationId });
   },
   'pbft-claims-need-voters': (trial) => {

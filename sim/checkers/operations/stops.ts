@@ -14,10 +14,8 @@ export function watchStops(site: Site): void {
   const stopped = new Set<string>();
   /** The starts that may still take effect, because they have had no clear answer. */
   const openStarts = new Map<object, { readonly vm: string; readonly untilUs: number }>();
-  const virshStarts = new Map<string, number>();
   const lastBootUs = new Map<string, number>();
   const mayStart = (vm: string): boolean =>
-    (virshStarts.get(vm) ?? 0) > 0 ||
     [...openStarts.values()].some((start) => start.vm === vm && world.nowUs < start.untilUs);
   journal.on('asked', (_, { call }) => {
     if (call.command.type !== 'start') return;
@@ -34,8 +32,11 @@ export function watchStops(site: Site): void {
   journal.on('maybeLost', (_, { call: { command } }) => {
     if (command.type === 'stop') stopped.delete(command.vm);
   });
-  journal.on('virshStart', (_, { vm, stage }) => {
-    virshStarts.set(vm, (virshStarts.get(vm) ?? 0) + (stage === 'begun' ? 1 : -1));
+  journal.on('virshStart', (_, { start, stage }) => {
+    const { vm } = start;
+    // A libvirtd that dies never answers.
+    if (stage === 'begun') openStarts.set(start, { vm, untilUs: world.nowUs + LATE_START_US });
+    else openStarts.delete(start);
     stopped.delete(vm);
   });
   journal.on('booting', (host, { vm }) => {

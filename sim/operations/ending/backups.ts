@@ -4,7 +4,7 @@ import { printed } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
-import { confirm } from '../tasks/disks.ts';
+import { confirm } from '../tasks/confirmation.ts';
 
 export function* recoverNeedlessly(op: Operator): Script {
   const at = op.pick(op.agents) as SimHost;

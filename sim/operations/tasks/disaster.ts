@@ -12,7 +12,7 @@ import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { replaceDirectory } from '../site/data-directory.ts';
 import { INTERRUPTIONS, type Interruption, interrupt } from '../site/interruptions.ts';
-import { confirm, isUnconfirmed } from './disks.ts';
+import { confirm, isUnconfirmed } from './confirmation.ts';
 import { migrate } from './migrations.ts';
 import { isWhole } from './outages.ts';
 

@@ -1,10 +1,8 @@
 /** Defines a VM again with its current disks, where the log cannot name them. */
-import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
 import { domainXml } from '../../hypervisor/libvirt/definition.ts';
 import type { SimHost } from '../../world/host.ts';
-import { demand } from '../ending/demand.ts';
 import { otherVoters, printed, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
@@ -70,6 +68,10 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
     site.libvirt?.on(host).daemon.define(domainXml({ ...domain, disk: image.path }));
     const options = { name: vm, disksAreCurrent: true };
     const adopted = yield* op.run(host, { type: 'adoptDomain', options });
+    if (printed(adopted).includes('runs pbft')) {
+      const [at = host] = otherVoters(op, host);
+      yield* withConsent(op, at, { type: 'group', change: { type: 'consensus', engine: 'raft' } });
+    }
     if (printed(adopted).includes('--already-off') && site.copies.of(vm).length === 0)
       yield* op.run(op.ownerOf(host, vm) ?? host, { type: 'alreadyOff', vm });
     return adopted.ok ? host : undefined;
@@ -82,38 +84,4 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
   const at = isShared && !hasVote ? (otherVoters(op, host)[0] ?? host) : host;
   site.redefinedVms.add(vm);
   return (yield* withConsent(op, at, command)).ok ? host : undefined;
-}
-
-/** Whether `dwcp vm list --all` marks the VM on any host. */
-export function isUnconfirmed({ site }: Operator, vm: string): boolean {
-  return site.world.hosts.some((host) => {
-    const definition = site.agents
-      .node(host)
-      ?.log.machine.documents.byKey.get(DEFINITION_PREFIX + vm);
-    return definition?.text.includes('"unconfirmed"');
-  });
-}
-
-/** The VM must not start before. If the log lacks its newest disk, the operator names that first. */
-export function* confirm(op: Operator, at: SimHost, vm: string): Script {
-  const { site } = op;
-  const started = yield* op.run(at, { type: 'start', vm });
-  if (started.ok) site.world.violate('recovery', `${vm} started before it was confirmed`);
-  site.world.sometimes('an unconfirmed VM was held back', printed(started).includes('vm confirm'));
-  while (!site.isCalm && !namesNewestDisk(op, at, vm)) yield* op.sleep(0.5);
-  yield* demand(op, 'recovery', 60, function* () {
-    if (!op.agents.includes(at)) return `${at.name} does not answer`;
-    if (!namesNewestDisk(op, at, vm)) yield* nameCurrentDisk(op, vm);
-    return printed(yield* op.run(at, { type: 'confirm', vm })) || null;
-  });
-}
-
-function namesNewestDisk({ site }: Operator, at: SimHost, vm: string): boolean {
-  const { last } = site.agents.log.vm(vm);
-  const top = last?.block.images[0]?.path;
-  const logged = site.agents.node(at)?.ownership.history(vm)?.images ?? [];
-  return (
-    top === undefined ||
-    logged.some(({ file, host }) => file === top && (host ?? last?.host) === last?.host)
-  );
 }

@@ -41,9 +41,10 @@ export function virshStart(
     if (!isOver) done();
     isOver = true;
   };
-  site.journal.note('virshStart', host, { vm: vm.name, stage: 'begun' });
+  const start = { vm: vm.name };
+  site.journal.note('virshStart', host, { start, stage: 'begun' });
   daemon.start(domain, (started) => {
-    site.journal.note('virshStart', host, { vm: vm.name, stage: 'answered' });
+    site.journal.note('virshStart', host, { start, stage: 'answered' });
     end(started);
   });
   // A libvirtd that dies never answers.

@@ -3,11 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Trial } from '../../../sim/checkers/log-rules/trial.ts';
 import { LOG_RULES } from '../../../sim/checkers/log-rules/watch.ts';
-import { calmPlan, simulate } from '../../../sim/index.ts';
-import type { OperationsRun } from '../../../sim/operations/run.ts';
-import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
+import { installedNode } from './installed-node.ts';
 
 type Bug = (trial: Trial) => void;
 type Command<T> = Extract<OwnershipCommand, { type: T }>;
@@ -54,6 +51,7 @@ const BUGS: Record<string, Bug> = {
   'only-a-sound-motion-counts': ({ log }) => {
     log.charter.apply = () => null;
   },
+  'a-doubtful-file-does-not-boot': misreads('prepare', () => ({ copiesDisks: false })),
   'a-new-run-inherits-no-drives': ({ log }) => {
     log.histories.awaitReport = () => {};
   },
@@ -83,25 +81,7 @@ const BUGS: Record<string, Bug> = {
   'only-a-quorum-leaves-pbft': misreads('consent', ({ log }) => ({ era: log.charter.era.number })),
 };
 
-function logAfterInstall(isPbft: boolean): OwnershipMachine {
-  const runs: OperationsRun[] = [];
-  const scenario = operationsScenario({
-    features: isPbft ? ['pbft'] : [],
-    onRun: (run) => runs.push(run),
-  });
-  const options = {
-    seed: 1,
-    hosts: 4,
-    plan: calmPlan,
-    timing: { chaosUs: 3_000_000 },
-    workload: { clients: 0 },
-  };
-  assert.equal(simulate({ ...scenario, progressed: () => true }, options).violation, null);
-  const site = runs[0]?.site;
-  return site?.agents.node(site.world.hostAt(0))?.log.machine ?? assert.fail('no agent runs');
-}
-
-const [raft, pbft] = [logAfterInstall(false), logAfterInstall(true)];
+const [raft, pbft] = [installedNode(false).log.machine, installedNode(true).log.machine];
 
 for (const [name, rule] of Object.entries(LOG_RULES)) {
   test(`log/${name} catches its bug`, () => {

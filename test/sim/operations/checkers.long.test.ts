@@ -156,6 +156,26 @@ describe('the checkers of scenario operations', () => {
     assert.match(hasty, /^fenced-first: .* which it has just heard/);
   });
 
+  it('find a claim by fencing that is applied, although its host never saw it proposed', () => {
+    const found = finding(({ site, owner, other }) => {
+      const by = { type: 'claimed', operator: 'fencing', from: owner.name } as const;
+      const now = { vm: 'db', owner: other.name, epoch: 9, by, migration: null };
+      site.journal.note('entry', other, { vm: 'db', now });
+    });
+    assert.match(found, /^fenced-first: .* without having fenced/);
+  });
+
+  it('find a change of voters that would leave no quorum', () => {
+    const found = finding(function* ({ site, op }) {
+      const [at, away, leaving] = site.world.hosts as [SimHost, SimHost, SimHost];
+      site.machine(away).stopAgent(2_000_000);
+      yield* op.sleep(1);
+      const command = { type: 'dismiss', host: leaving.name, isFenced: false } as const;
+      site.journal.note('proposed', at, { command });
+    });
+    assert.match(found, /^host\/keeps-quorum: .* no quorum/);
+  });
+
   it('find a boot without a new epoch, and a claim that no operator asked for', () => {
     for (const at of ['owner', 'other'] as const) {
       const found = finding((scene) => void scene.site.beginBoot(scene[at], 'db', memorySpec(0)));

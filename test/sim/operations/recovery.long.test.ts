@@ -1,18 +1,23 @@
 /** A lost quorum, its recovery and the return of the absent hosts, between whole agents. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { calmPlan, simulate, type Violation } from '../../../sim/index.ts';
+import { type SimulationResult, simulate } from '../../../sim/index.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 
-function run(seed: number, onRun: (run: OperationsRun) => void = () => {}): Violation | null {
-  const scenario = operationsScenario({ features: ['disaster', 'sharedDisk', 'rules'], onRun });
-  const options = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
-  return simulate(scenario, { seed, hosts: 3 + (seed % 3), ...options }).violation;
+function run(seed: number, onRun: (run: OperationsRun) => void = () => {}): SimulationResult {
+  const features = ['disaster', 'backups', 'sharedDisk', 'rules', 'sabotage'] as const;
+  return simulate(operationsScenario({ features, onRun }), { seed, hosts: 3 + (seed % 3) });
 }
 
-it('recovers a cluster, takes its hosts back and restores a VM', () => {
-  for (const seed of [1, 2, 3, 4]) assert.equal(run(seed), null);
+it('recovers a cluster during faults and more than once, takes its hosts back and restores a VM', () => {
+  const results = [1, 2, 3, 4].map((seed) => run(seed));
+  for (const { seed, violation } of results) assert.equal(violation, null, `seed ${seed}`);
+  for (const probe of ['a cluster was recovered twice', 'a host rejoined during faults'])
+    assert.ok(
+      results.some(({ sometimes }) => sometimes[probe]),
+      probe,
+    );
 });
 
 it('takes a reinstalled host back into a cluster that changed from PBFT to Raft', () => {
@@ -25,6 +30,6 @@ it('catches an absent host that keeps its copy of a claimed VM', () => {
       node.log.keepOnly = () => {};
     });
   const isCaught = (seed: number): boolean =>
-    /keeps its old copy/.test(run(seed, plant)?.message ?? '');
+    /keeps its old copy/.test(run(seed, plant).violation?.message ?? '');
   assert.ok(Array.from({ length: 30 }, (_, at) => 3 * at).some(isCaught));
 });

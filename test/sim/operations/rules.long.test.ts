@@ -3,7 +3,11 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { HostStorage } from '../../../sim/hypervisor/disk/storage.ts';
 import { calmPlan, simulate } from '../../../sim/index.ts';
+import { abortAfterMarks } from '../../../sim/operations/ending/volumes.ts';
 import type { Feature } from '../../../sim/operations/features.ts';
+import { Operator } from '../../../sim/operations/operator/operator.ts';
+import { perform, type Script } from '../../../sim/operations/operator/script.ts';
+import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import { RunReports } from '../../../src/actors/node/custody/run-reports.ts';
 import { QemuRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
@@ -68,3 +72,28 @@ for (const state of ['left', 'arriving']) {
     assert.equal(firstChecker('localDisk', 'migrations'), 'host/marks-images');
   });
 }
+
+it('a mark that stays after an aborted migration is found', ({ mock }) => {
+  const onRun = ({ site }: OperationsRun): void => {
+    const op = new Operator(site, 'test');
+    function* script(): Script {
+      while (site.isCalm) yield* op.sleep(0.2);
+      const vm = site.vms.find(({ name }) => name === 'files') ?? assert.fail();
+      yield* abortAfterMarks(op, vm, op.hostOf('files') ?? assert.fail());
+    }
+    perform(site.world, script(), () => {});
+  };
+  const scenario = {
+    ...operationsScenario({ features: ['localDisk'], onRun }),
+    progressed: () => true,
+  };
+  const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 15_000_000 } };
+  const run = () => simulate(scenario, { seed: 1, hosts: 3, ...idle });
+  const { violation, sometimes } = run();
+  assert.deepEqual([violation, sometimes['a migration was aborted after its marks']], [null, 1]);
+  const { write } = ImageRecords.prototype;
+  mock.method(ImageRecords.prototype, 'write', function (this: ImageRecords, record: ImageRecord) {
+    if (record.state !== 'here' || record.migrationId === 'staged') write.call(this, record);
+  });
+  assert.match(run().violation?.message ?? '', /which is marked stale/);
+});

@@ -1,0 +1,136 @@
+/** Each rule of a core passes on a state that real agents reached, and fails once one guard of the shipped code is changed. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import type { CoreRules } from '../../../sim/checkers/core-rules/stage.ts';
+import { CORE_RULES, tryRule } from '../../../sim/checkers/core-rules/watch.ts';
+import { installedNode } from './installed-node.ts';
+
+/** The code that is replaced, and what replaces it. By default that is `false`. */
+type Bug = readonly [rule: string, code: string, mistake?: string];
+
+/** By the file of the rules, and a module of `src/` that it imports. */
+const BUGS: Record<string, readonly Bug[]> = {
+  'fencing protocols/vms/fence': [
+    ['fencing-waits', 'dueUs: this.#afterPause()', 'dueUs: 0'],
+    ['fencing-spares', 'cluster?.isOutvoted'],
+    ['a-return-ends-fencing', 'log().bootOf(host)?.bootCount !== bootCount'],
+    ['only-success-is-proof', 'if (!outcome.ok)', 'if (false)'],
+    ['a-proof-covers-one-run', '.filter((entry) => entry.owner === owner)', ''],
+  ],
+  'failover protocols/vms/takeover': [
+    ['a-takeover-keeps-its-order', 'timeoutMs: null', 'timeoutMs: 1'],
+    ['a-takeover-looks-again', 'hasReturned(this.#proof, known)'],
+    ['a-takeover-needs-its-proof', 'trustsPeers(this.known)', 'true'],
+  ],
+  'failover protocols/vms/failover': [['a-failover-picks-a-fit-host', 'refusal !== null']],
+  'failover protocols/vms/failover-queue': [
+    ['only-the-leader-fails-over', 'this.#known.group().leader !== this.#known.self'],
+  ],
+  'claims protocols/vms/claim': [
+    ['a-claim-needs-a-silent-owner', 'entry.epoch !== this.#entry?.epoch'],
+    ['a-second-claim-names-its-host', 'host === entry.owner ||', 'true ||'],
+    ['a-claim-revives-no-old-copy', 'pid !== undefined'],
+    ['a-doubtful-copy-waits', '|| hasRunElsewhere', ''],
+  ],
+  'claims protocols/migration/source/claimed-copy': [
+    ['a-source-asks-before-it-resumes', '!hasResumedHere', 'hasResumedHere'],
+  ],
+  'claims protocols/ownership/custody': [
+    ['a-returning-copy-yields', 'lastEpoch <= copy.epoch', 'lastEpoch >= copy.epoch'],
+  ],
+  'starts protocols/ownership/custody': [
+    ['a-boot-needs-proof-of-off', 'history?.ranEpoch === entry.epoch'],
+  ],
+  'starts protocols/vms/boot': [
+    ['a-boot-looks-again', 'known.bootVersion(vm) === version', 'true'],
+  ],
+  'starts protocols/vms/stop': [['a-start-sees-every-copy', 'refusal === null', 'true']],
+  'starts protocols/vms/serve': [['a-request-binds-one-run', 'meant < epoch']],
+  'starts protocols/vms/restart/loop': [
+    ['only-wanted-vms-restart', '!known.hasProcess(vm)', 'true'],
+    ['one-host-restarts', '&& isFree', ''],
+    ['a-crash-loop-ends', 'crashes >= CRASHES_MAX'],
+  ],
+  'images protocols/vmm/disks/records': [
+    ['marks-follow-the-image', "state !== 'here'", "state === 'arriving'"],
+  ],
+  'images protocols/vmm/disks/targets': [
+    ['only-a-stale-image-is-overwritten', 'record.epoch === epoch - 1', 'true'],
+  ],
+  'images actors/vms/boot-spec': [['a-boot-uses-the-current-image', 'image.host !== host']],
+  'plans protocols/placement/plans/plan-table': [
+    [
+      'a-step-is-checked-when-it-begins',
+      "'beat', nowUs, cluster",
+      "'beat', nowUs, cluster: { ...cluster, rules: new Map() }",
+    ],
+    [
+      'only-an-evacuation-changes-its-destination',
+      'begin(proposal.plan,',
+      "begin({ ...proposal.plan, goal: { type: 'evacuate' } },",
+    ],
+    ['a-plan-runs-once', 'proposal.untilUs < nowUs'],
+    ['a-plan-believes-only-the-source', 'move?.from !== from'],
+    [
+      'a-plan-outlasts-silent-hosts',
+      "'beat', nowUs, cluster",
+      "'beat', nowUs, cluster: { ...cluster, ownerOf: undefined }",
+    ],
+    ['a-held-plan-waits', 'wallMs >= (', 'wallMs <= ('],
+  ],
+  'plans protocols/placement/plans/orders': [
+    ['an-order-acts-once', '{ planId, retries, vm })', '{ planId, vm }, retries)'],
+  ],
+  'voters protocols/raft/configuration/reconfiguration': [
+    ['a-leader-keeps-a-live-quorum', '!hasMajority([...voters, number], isAlive)'],
+  ],
+  'voters actors/era/motions': [['a-motion-keeps-a-live-quorum', 'isReached(removes.host)']],
+  'voters protocols/consensus/hand-over': [
+    ['a-new-era-needs-signatures', "&& regime.engine === 'raft'", ''],
+  ],
+  'voters protocols/consensus/departure': [
+    ['a-vote-is-neither-lost-nor-forgotten', "vote === 'none'", 'true'],
+  ],
+};
+
+/** A module with this text, whose imports are resolved as if it were at `url`. */
+function moduleOf(url: URL, text: string, redirect: (href: string) => string = String): string {
+  const linked = text.replace(/ from ['"]([^'"]+)['"];/g, (_, name: string) => {
+    const href = name.startsWith('.') ? new URL(name, url).href : import.meta.resolve(name);
+    return ` from '${redirect(href)}';`;
+  });
+  return `data:text/javascript;base64,${Buffer.from(linked).toString('base64')}`;
+}
+
+async function rulesWith(files: string, [, code, mistake = 'false']: Bug): Promise<CoreRules> {
+  const [rules, core] = files.split(' ');
+  const rulesUrl = new URL(`../../../sim/checkers/core-rules/${rules}.js`, import.meta.url);
+  const coreUrl = new URL(`../../../src/${core}.js`, import.meta.url);
+  const text = readFileSync(coreUrl, 'utf8');
+  assert.ok(text.includes(code), `${core} has no ${code}`);
+  const broken = moduleOf(coreUrl, text.replace(code, mistake));
+  const redirect = (href: string): string => (href === coreUrl.href ? broken : href);
+  const loaded = await import(moduleOf(rulesUrl, readFileSync(rulesUrl, 'utf8'), redirect));
+  return Object.assign({}, ...Object.values(loaded));
+}
+
+const nodes = [installedNode(false), installedNode(true)];
+
+for (const name of Object.keys(CORE_RULES)) {
+  test(`core/${name} catches its bug`, async () => {
+    const findings = (rules: CoreRules): readonly string[] =>
+      nodes.flatMap(
+        ({ log, vms }) =>
+          tryRule(rules[name] ?? assert.fail(), log.machine, 'web', vms.known) ?? [],
+      );
+    const [files, bugs] =
+      Object.entries(BUGS).find(([, each]) => each.some(([rule]) => rule === name)) ??
+      assert.fail('no bug');
+    assert.deepEqual(findings(CORE_RULES), []);
+    assert.notDeepEqual(
+      findings(await rulesWith(files, bugs.find(([rule]) => rule === name) as Bug)),
+      [],
+    );
+  });
+}
