@@ -36,10 +36,16 @@ export function tryRule(
   known: HostKnowledge,
 ): string | null {
   const stages: Stage[] = [];
-  rule(() => {
-    const stage = new Stage(log, vm, known);
-    stages.push(stage);
-    return stage;
-  });
-  return stages.find(({ finding }) => finding !== null)?.finding ?? null;
+  const finding = (): string | null => stages.find((each) => each.finding)?.finding ?? null;
+  try {
+    rule(() => {
+      const stage = new Stage(log, vm, known);
+      stages.push(stage);
+      return stage;
+    });
+  } catch (error) {
+    // A core that has gone wrong may trip an assertion later, which says less.
+    if (finding() === null) throw error;
+  }
+  return finding();
 }

@@ -9,10 +9,10 @@ export const OWNER_RULES: LogRules = {
     trial.refuses({ type: 'register', ...stranger });
     trial.refuses({ ...trial.prepare(), from: BYSTANDER });
     trial.refuses({ ...trial.ran('/a'), ...stranger });
-    trial.refuses({ type: 'unregister', ...stranger });
     trial.refuses({ type: 'abort', ...stranger, migrationId: 'unprepared', reason: '' });
     trial.refuses(trial.prepare(trial.run.host));
     trial.refuses({ type: 'claim', ...trial.run, operator: 'ada' });
+    trial.refuses({ type: 'unregister', ...stranger });
   },
   'only-the-current-epoch': (trial) => {
     const late = { ...trial.run, epoch: trial.run.epoch - 1 };
