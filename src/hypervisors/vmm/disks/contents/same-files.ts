@@ -51,7 +51,7 @@ export async function warnOfOtherFirmware(
   }
 }
 
-function refusal({ file, use, user, openAs }: NamedFile, verdict: Verdict): DwcpError {
+function refusal({ file, use, user, isDeclared, openAs }: NamedFile, verdict: Verdict): DwcpError {
   const role = use === 'backing' ? 'a backing file of disk' : 'the medium of disk';
   const name = use === 'boot' ? `${file} (${user})` : `${file}, ${role} "${user}",`;
   const declare = `If all hosts share it, declare it with --shared-disk ${shellQuote(file)}.`;
@@ -70,9 +70,13 @@ function refusal({ file, use, user, openAs }: NamedFile, verdict: Verdict): Dwcp
   const state = verdict === 'missing' ? 'is missing' : 'has other content';
   const copy =
     use === 'boot' ? '' : ' A disk that is not declared shared can go along: --disks auto.';
+  // A volume of shared storage may be in use on any host, so nothing is to be written over it.
+  const mend = isDeclared
+    ? 'Mount or attach the same storage there.'
+    : "Put the source's file there, unless a VM of the destination uses the present one.";
   const hint =
     openAs === null
-      ? `Put the source's file there, unless a VM of the destination uses the present one.${copy}`
+      ? `${mend}${copy}`
       : `Keep the VM running: the file was removed or replaced, and its QEMU may have the only copy. The source can read it as ${openAs}; put that on the destination, unless a VM uses a newer file of that name.${copy}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `${name} ${state} on the destination`, { hint });
 }
