@@ -83,7 +83,8 @@ function risksQuorum(
   const node = agents.node(host);
   if (node === null) return null;
   const { machine } = node.log;
-  const isReached = (name: string): boolean => name === host.name || node.view.links.has(name);
+  const isReached = (name: string): boolean =>
+    node.members().some((each) => each.host === name && each.connected !== false);
   const [added, removed] =
     command.type === 'seat' ? [[command.host], command.replaces] : [[], command];
   if (!added.every(isReached)) return `gives a vote to ${command.host}, which it cannot reach`;

@@ -51,7 +51,7 @@ export function* overwriteSource(op: Operator, { name: vm }: CatalogVm, host: Si
   image.kind = 'file';
 }
 
-/** The destination's process dies once the source has marked its image stale. A VM that stays must get its image back. */
+/** The destination's agent and process die once the source has marked its image stale. A VM that stays must get its image back. */
 export function* abortAfterMarks(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
   const { copies, agents, world } = op.site;
   const to = op.pick(op.agents.filter((other) => other !== host));
@@ -65,9 +65,10 @@ export function* abortAfterMarks(op: Operator, { name: vm }: CatalogVm, host: Si
   });
   for (let looks = 0; looks < 2_000 && isMigrating && !isMarked(); looks += 1)
     yield* op.sleep(source.isExecuting ? 0.002 : 0.0002);
+  op.site.machine(to).stopAgent(op.drawUs(0, 1));
   for (const copy of copies.on(to)) if (copy.process.vm === vm) copies.kill(copy);
   const wasMarked = isMarked();
-  yield* op.sleep(2);
+  yield* op.sleep(5);
   world.sometimes('a migration was aborted after its marks', wasMarked && source.isExecuting);
   const look = (): string | null =>
     source.isExecuting && isMarked() ? `${vm} runs on ${file}, which is marked stale` : null;

@@ -79,6 +79,7 @@ it('a mark that stays after an aborted migration is found', ({ mock }) => {
     const op = new Operator(site, 'test');
     function* script(): Script {
       while (site.isCalm) yield* op.sleep(0.2);
+      site.isCalm = true;
       const vm = site.vms.find(({ name }) => name === 'files') ?? assert.fail();
       yield* abortAfterMarks(op, vm, op.hostOf('files') ?? assert.fail());
     }
@@ -88,7 +89,7 @@ it('a mark that stays after an aborted migration is found', ({ mock }) => {
     ...operationsScenario({ features: ['localDisk'], onRun }),
     progressed: () => true,
   };
-  const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 15_000_000 } };
+  const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 18_000_000 } };
   const run = () => simulate(scenario, { seed: 1, hosts: 3, ...idle });
   const { violation, sometimes } = run();
   assert.deepEqual([violation, sometimes['a migration was aborted after its marks']], [null, 1]);
