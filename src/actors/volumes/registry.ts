@@ -27,6 +27,7 @@ import { isIdentified, needsRenewal, recognise } from '../../protocols/volumes/i
 import { type Completion, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { definedDisks } from '../definitions/defined-disks.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { amount, name } from '../schemas.ts';
 import { refuseOtherWriter } from './writers.ts';
@@ -160,7 +161,8 @@ export class VolumeRegistry {
     const record = this.#isPbft ? null : this.#records.get(vm);
     const logged =
       record !== null && (spec.currentAt ?? -1) < record.revision ? record.volumes : [];
-    const files = filesOf(spec)
+    const files = definedDisks(spec)
+      .map(({ location }) => location)
       .filter((file) => isDeclaredShared(file, spec.sharedDisks))
       .filter((file) => !logged.some((volume) => volume.file === file));
     return { home, files };
