@@ -4,23 +4,28 @@ import { type DomainState, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { IncomingNote, OutgoingNote } from '../../ports/libvirt/host.ts';
 import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
 import { Reclaim } from '../../protocols/libvirt/reclaim.ts';
-import type { Sequence } from '../../protocols/libvirt/sequence.ts';
 import { askAll, command } from '../../protocols/vmm/dialogue.ts';
+import type { Machine, ProcessInput } from '../../protocols/vmm/machine.ts';
 import { setCapabilities } from '../../protocols/vmm/settings.ts';
-import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
-import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
+import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
+import { attempt, call, contain, type Steps, sleep, tryCall } from '../../util/steps.ts';
+import { MachineRunner } from '../vmm/machine-runner.ts';
 import { talk } from '../vmm/run-dialogue.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
 type Operation = (done: Completion<unknown>) => void;
+type Start = { readonly type: 'start' };
+type Effect<Name> =
+  | { readonly type: 'do'; readonly operation: Name }
+  | { readonly type: 'done'; readonly outcome: Outcome<void> };
 
 const EXIT_POLL_MS = 100;
 const EXIT_POLLS_MAX = 100;
 
 export function reclaim(domain: Domain, note: OutgoingNote): Steps<void> {
   const { id, host } = domain;
-  return follow(new Reclaim(note.wasRunning), {
+  return run(domain, new Reclaim(note.wasRunning), {
     ...queries(domain),
     thaw: atOnce(domain, () => domain.thaw()),
     abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
@@ -44,7 +49,7 @@ function restoreSettings(domain: Domain, { downtimeLimitMs }: OutgoingNote): Ste
 export function arrive(domain: Domain, note: IncomingNote, staysPaused: boolean): Steps<void> {
   const { name } = domain.id;
   const flags = MIGRATE_FLAGS.live | (staysPaused ? MIGRATE_FLAGS.paused : 0);
-  return follow(new DomainArrival(name, note.isFinishing), {
+  return run(domain, new DomainArrival(name, note.isFinishing), {
     ...queries(domain),
     noteFinishing: atOnce(domain, () => {
       const gone = domain.exitError() ?? (domain.job?.loss ? jobLost(name) : null);
@@ -120,15 +125,19 @@ function atOnce({ host }: Domain, work: () => void): Operation {
   };
 }
 
-function* follow<Name extends string>(
-  machine: Sequence<Name>,
+function run<Name extends string>(
+  { host }: Domain,
+  machine: Machine<Start | ProcessInput<Name>, Effect<Name>>,
   operations: Readonly<Record<Name, Operation>>,
 ): Steps<void> {
-  let outcome: Outcome<unknown> = succeeded(undefined);
-  for (;;) {
-    const next = machine.step(outcome);
-    if (next.type === 'do') outcome = yield* tryCall(operations[next.operation]);
-    else if (next.outcome.ok) return;
-    else throw next.outcome.error;
-  }
+  return call((done) => {
+    const perform = (effect: Effect<Name>): void => {
+      if (effect.type === 'done') return done(effect.outcome);
+      const tag = effect.operation;
+      contain(operations[tag], (outcome) => runner.send({ type: 'answer', tag, outcome }));
+    };
+    const parts = { machine, process: null, clock: host.clock, perform };
+    const runner = new MachineRunner<Name, Start, Effect<Name>>(parts);
+    runner.send({ type: 'start' });
+  });
 }

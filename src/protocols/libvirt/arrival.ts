@@ -6,7 +6,7 @@
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
-import type { Next, Sequence } from './sequence.ts';
+import type { Machine, ProcessInput } from '../vmm/machine.ts';
 
 export type ArrivalOperation =
   /** Notes that Finish may be sent. Fails if QEMU or its job is gone. */
@@ -19,6 +19,11 @@ export type ArrivalOperation =
   | 'wait'
   /** Defines the domain, and ends the keeper. */
   | 'settle';
+
+type Input = { readonly type: 'start' } | ProcessInput<ArrivalOperation>;
+type Effect =
+  | { readonly type: 'do'; readonly operation: ArrivalOperation }
+  | { readonly type: 'done'; readonly outcome: Outcome<void> };
 
 const TRANSITIONS: Transitions<ArrivalOperation | 'start'> = {
   start: ['noteFinishing', 'lookForJob'],
@@ -34,7 +39,7 @@ const TRANSITIONS: Transitions<ArrivalOperation | 'start'> = {
 const JOB_WAITS_MAX = 100;
 const FINISHES_MAX = 3;
 
-export class DomainArrival implements Sequence<ArrivalOperation> {
+export class DomainArrival implements Machine<Input, Effect> {
   readonly #phases = new Phases<ArrivalOperation | 'start'>('an arrival', TRANSITIONS, 'start');
   readonly #vm: string;
   readonly #wasFinishing: boolean;
@@ -48,10 +53,17 @@ export class DomainArrival implements Sequence<ArrivalOperation> {
     this.#wasFinishing = wasFinishing;
   }
 
-  step(outcome: Outcome<unknown>): Next<ArrivalOperation> {
-    switch (this.#phases.current) {
-      case 'start':
-        return this.#do(this.#wasFinishing ? 'lookForJob' : 'noteFinishing');
+  step(input: Input): readonly Effect[] {
+    if (input.type === 'start') return [this.#begin()];
+    return input.type === 'answer' ? [this.#after(input.tag, input.outcome)] : [];
+  }
+
+  #begin(): Effect {
+    return this.#do(this.#wasFinishing ? 'lookForJob' : 'noteFinishing');
+  }
+
+  #after(operation: ArrivalOperation, outcome: Outcome<unknown>): Effect {
+    switch (operation) {
       case 'noteFinishing':
         return outcome.ok ? this.#finish() : { type: 'done', outcome: failed(outcome.error) };
       case 'finish':
@@ -72,20 +84,20 @@ export class DomainArrival implements Sequence<ArrivalOperation> {
     }
   }
 
-  #jobLasts(): Next<ArrivalOperation> {
+  #jobLasts(): Effect {
     this.#jobWaits += 1;
     if (this.#jobWaits <= JOB_WAITS_MAX) return this.#do('wait');
     if (this.#finishes < FINISHES_MAX) return this.#finish();
     return this.#unknown(new DwcpError('ERR_DWCP_TIMEOUT', 'its job did not end'));
   }
 
-  #finish(): Next<ArrivalOperation> {
+  #finish(): Effect {
     this.#jobWaits = 0;
     this.#finishes += 1;
     return this.#do('finish');
   }
 
-  #unknown(cause: DwcpError): Next<ArrivalOperation> {
+  #unknown(cause: DwcpError): Effect {
     const what = `libvirt did not finish the migration of "${this.#vm}", which may have run for a moment: ${(this.#refusal ?? cause).message}`;
     const hint =
       'The source host still holds the original process, paused. Check with: dwcp status';
@@ -95,7 +107,7 @@ export class DomainArrival implements Sequence<ArrivalOperation> {
     };
   }
 
-  #do(operation: ArrivalOperation): Next<ArrivalOperation> {
+  #do(operation: ArrivalOperation): Effect {
     this.#phases.enter(operation);
     return { type: 'do', operation };
   }

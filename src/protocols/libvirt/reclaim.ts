@@ -6,7 +6,7 @@
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
-import type { Next, Sequence } from './sequence.ts';
+import type { Machine, ProcessInput } from '../vmm/machine.ts';
 
 export type ReclaimOperation =
   | 'thaw'
@@ -21,6 +21,11 @@ export type ReclaimOperation =
   | 'resume'
   | 'restoreSettings'
   | 'forget';
+
+type Input = { readonly type: 'start' } | ProcessInput<ReclaimOperation>;
+type Effect =
+  | { readonly type: 'do'; readonly operation: ReclaimOperation }
+  | { readonly type: 'done'; readonly outcome: Outcome<void> };
 
 const TRANSITIONS: Transitions<ReclaimOperation | 'start'> = {
   start: ['thaw'],
@@ -38,7 +43,7 @@ const TRANSITIONS: Transitions<ReclaimOperation | 'start'> = {
 /** libvirtd refuses a call for a moment while it restarts, or while QEMU cleans up. */
 const REFUSALS_MAX = 50;
 
-export class Reclaim implements Sequence<ReclaimOperation> {
+export class Reclaim implements Machine<Input, Effect> {
   readonly #phases = new Phases<ReclaimOperation | 'start'>('a reclaim', TRANSITIONS, 'start');
   readonly #wasRunning: boolean;
   #refusals = 0;
@@ -48,19 +53,21 @@ export class Reclaim implements Sequence<ReclaimOperation> {
     this.#wasRunning = wasRunning;
   }
 
-  step(outcome: Outcome<unknown>): Next<ReclaimOperation> {
-    const phase = this.#phases.current;
+  step(input: Input): readonly Effect[] {
+    if (input.type === 'start') return [this.#do('thaw')];
+    return input.type === 'answer' ? [this.#after(input.tag, input.outcome)] : [];
+  }
+
+  #after(operation: ReclaimOperation, outcome: Outcome<unknown>): Effect {
     // There may be no job to abort.
-    if (phase === 'abortJob') return this.#do('endJob');
+    if (operation === 'abortJob') return this.#do('endJob');
     if (!outcome.ok) {
       // A stopped libvirtd is awaited without a limit: nothing else can resume the VM.
       if (outcome.error.code !== 'ERR_DWCP_CLOSED') this.#refusals += 1;
-      const mayWait = TRANSITIONS[phase].includes('wait') && this.#refusals <= REFUSALS_MAX;
+      const mayWait = TRANSITIONS[operation].includes('wait') && this.#refusals <= REFUSALS_MAX;
       return mayWait ? this.#do('wait') : { type: 'done', outcome: failed(outcome.error) };
     }
-    switch (phase) {
-      case 'start':
-        return this.#do('thaw');
+    switch (operation) {
       case 'thaw':
         return this.#do('abortJob');
       case 'endJob':
@@ -81,7 +88,7 @@ export class Reclaim implements Sequence<ReclaimOperation> {
     }
   }
 
-  #do(operation: ReclaimOperation): Next<ReclaimOperation> {
+  #do(operation: ReclaimOperation): Effect {
     this.#phases.enter(operation);
     return { type: 'do', operation };
   }

@@ -8,7 +8,6 @@ import {
   redirectsViewers,
 } from '../../../src/protocols/libvirt/launch.ts';
 import { Reclaim } from '../../../src/protocols/libvirt/reclaim.ts';
-import type { Sequence } from '../../../src/protocols/libvirt/sequence.ts';
 import { DomainSource, type DomainSourceTag } from '../../../src/protocols/libvirt/source.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
@@ -21,13 +20,15 @@ const outcomeOf = (value: unknown) =>
   value instanceof DwcpError ? failed(value) : succeeded(value);
 
 /** The operations in order, and the ending. `answers` has each operation's results, by call. */
-function story(machine: Sequence<string>, answers: Record<string, unknown[]>): string {
+function story(machine: Reclaim | DomainArrival, answers: Record<string, unknown[]>): string {
   const told: string[] = [];
-  let next = machine.step(succeeded(undefined));
-  while (next.type === 'do') {
+  let [next] = machine.step({ type: 'start' });
+  while (next?.type === 'do') {
     told.push(next.operation);
-    next = machine.step(outcomeOf(answers[next.operation]?.shift()));
+    const outcome = outcomeOf(answers[next.operation]?.shift());
+    [next] = machine.step({ type: 'answer', tag: next.operation as never, outcome });
   }
+  assert.ok(next);
   return [...told, next.outcome.ok ? 'ok' : next.outcome.error.code].join(' ');
 }
 
