@@ -1,24 +1,37 @@
 /** A read that failed says nothing about what is there, so it must not count as "nothing". */
+import { statSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
+import { guestError } from '../util/promised.ts';
 
-const FAILURES: ReadonlySet<unknown> = new Set([
-  'EIO',
-  'ESTALE',
-  'ETIMEDOUT',
-  'ENOTCONN',
-  'EHOSTDOWN',
-  'EMFILE',
-  'ENFILE',
-  'ENOMEM',
-]);
+const ABSENT = ['ENOENT', 'ENOTDIR', 'EISDIR', 'ENAMETOOLONG', 'ESRCH', 'ENXIO', 'ENOMEDIUM'];
+/** EINVAL comes from a file system without O_DIRECT, and from `readlink` of a plain file. */
+const NOT_POSSIBLE = ['EACCES', 'EPERM', 'EINVAL'];
+const ANSWERS: ReadonlySet<unknown> = new Set([...ABSENT, ...NOT_POSSIBLE]);
 
-/** For a `catch`: null if the file is missing or not ours to read. Throws if the host or its storage failed. */
-export function nullUnlessFailed(cause: unknown, file: string = 'a file'): null {
-  const { code = '', path = file } = cause as NodeJS.ErrnoException;
-  if (!FAILURES.has(code)) return null;
-  throw new DwcpError('ERR_DWCP_STORAGE', `cannot read ${path}: ${code}`, {
+/** For a `catch`: null if the file is missing or not ours to read. Throws for any other error. */
+export function nullUnlessFailed(cause: unknown, file?: string): null {
+  const { code, errno, path } = cause as NodeJS.ErrnoException;
+  if (ANSWERS.has(code)) return null;
+  const error = guestError(cause);
+  if (error.code === 'ERR_DWCP_INTERNAL') throw error;
+  const what = `cannot read ${file ?? path ?? 'a file'}: ${errno ? code : error.message}`;
+  throw new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: "Check the storage and the agent's limits in the kernel's log, then try again.",
-    errno: code,
+    ...(code && !(cause instanceof DwcpError) && { errno: code }),
     cause,
   });
+}
+
+/** The result of `read`, or null as for {@link nullUnlessFailed}. */
+export function readOrNull<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch (error) {
+    return nullUnlessFailed(error);
+  }
+}
+
+/** Unlike `existsSync`, it throws if the storage gives no answer. */
+export function isThere(path: string): boolean {
+  return readOrNull(() => statSync(path)) !== null;
 }

@@ -17,7 +17,7 @@ import {
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { inspectFile } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
-import { nullUnlessFailed } from './failed-reads.ts';
+import { nullUnlessFailed, readOrNull } from './failed-reads.ts';
 
 const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
@@ -45,7 +45,7 @@ const NETWORK_FILE_SYSTEMS = {
  */
 export function inspectImage(file: string): FoundImage | null {
   // A target that counts as missing is created and emptied.
-  if (identify(file, nullUnlessFailed) === null) return null;
+  if (certainIdentityOf(file) === null) return null;
   const { blocks, mtimeMs } = statSync(file);
   const known = {
     isDevice: isDevice(file),
@@ -84,6 +84,11 @@ export function identityOf(path: string): string | null {
   return identify(path, () => null);
 }
 
+/** Like {@link identityOf}, but throws if the storage gives no answer. */
+export function certainIdentityOf(path: string): string | null {
+  return identify(path, nullUnlessFailed);
+}
+
 function identify(path: string, onError: (error: unknown) => null): string | null {
   if (!path.startsWith('/')) return null;
   try {
@@ -103,14 +108,10 @@ export function isOnNetworkStorage(file: string): boolean {
   return Object.values(NETWORK_FILE_SYSTEMS).includes(statfsSync(file).type);
 }
 
-/** The `/proc` paths of a process's open files. Null when the process cannot be inspected. */
+/** The `/proc` paths of a process's open files. Null if it is gone, or not ours to inspect. */
 export function filesOpenIn(pid: number): readonly string[] | null {
   const folder = `/proc/${pid}/fd`;
-  try {
-    return readdirSync(folder).map((fd) => `${folder}/${fd}`);
-  } catch {
-    return null;
-  }
+  return readOrNull(() => readdirSync(folder))?.map((fd) => `${folder}/${fd}`) ?? null;
 }
 
 /**

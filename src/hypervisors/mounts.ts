@@ -8,7 +8,7 @@ import { readlink } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import type { GuestDescription, Hypervisor } from '../ports/hypervisor.ts';
 import { parseXml, type XmlElement } from '../protocols/libvirt/xml.ts';
-import { HOST_FILES, type HostFiles } from '../system/host-files.ts';
+import { HOST_FILES, type HostFiles, orNull } from '../system/host-files.ts';
 import { configuredMounts, mountedTypes } from '../system/mount-table.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
@@ -52,7 +52,7 @@ export function requiringMounts(hypervisor: Hypervisor, dataDir: string): Hyperv
     protect: (reference) => {
       hypervisor.protect?.(reference);
       // A full disk must not stop the VM. The next agent or VM tries again.
-      used.remember(descriptorLinks(reference.pid)).catch(() => {});
+      used.remember(orNull(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
     },
     removeOrphans: (keep, done) => hypervisor.removeOrphans(keep, done),
     prepareIncoming: (options, done) =>

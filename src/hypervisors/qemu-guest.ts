@@ -11,7 +11,7 @@ import { argument, path } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
-import { readStartTicks } from './process-fence.ts';
+import { identifyProcess } from './process-fence.ts';
 import { withConfigFiles } from './qemu/config-files.ts';
 import { admitAccount } from './qemu/confinement/admission.ts';
 import { confinementIn, withoutConfinement } from './qemu/confinement/confinement.ts';
@@ -195,13 +195,12 @@ function running(
 ): Pick<Managed, 'qmpPath' | 'process' | 'args' | 'monitors'> {
   const pid = socketOwner(qmpPath);
   if (pid !== null) refuseLibvirtQemu(commandLine(pid));
-  const startTicks = pid === null ? null : readStartTicks(pid);
-  if (pid === null || startTicks === null) {
+  const process = pid === null ? null : identifyProcess(pid);
+  if (pid === null || process === null) {
     throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no process listens on ${qmpPath}`, {
       hint: 'Start QEMU with -qmp unix:PATH,server=on,wait=off and pass the same absolute PATH.',
     });
   }
-  const process = { pid, startTicks };
   const released = QemuRecords.in(dataDir).find(qmpPath, 'released');
   if (released !== null) {
     const { args, monitors = [] } = released.record;

@@ -1,23 +1,33 @@
 /** Only the kernel's answer proves that a process is gone. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import fs, { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { after, mock, test } from 'node:test';
 import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
+import { nullUnlessFailed } from '../../src/hypervisors/failed-reads.ts';
 import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
-import { inspectImage } from '../../src/hypervisors/image-files.ts';
+import { filesOpenIn, inspectImage } from '../../src/hypervisors/image-files.ts';
 import { notesIn } from '../../src/hypervisors/libvirt/notes.ts';
-import { findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
+import { activeDomains, findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
 import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
+import { backendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
 import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
+import { killAll } from '../../src/hypervisors/qemu/startup/managed.ts';
+import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import { listRecordFiles, readRecordFile } from '../../src/hypervisors/record-file.ts';
+import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import { commandLine, descriptorLinks } from '../../src/hypervisors/vmm/find-process.ts';
+import { idsOf } from '../../src/hypervisors/vmm/host/account.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
 import { isOrphan } from '../../src/protocols/qemu/destination/orphans.ts';
 import { AssertionError } from '../../src/util/assert.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 import { guestError, promised } from '../../src/util/promised.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-unknown-'));
@@ -112,3 +122,96 @@ for (const [signal, isCrash] of [
     await promised((done) => guest.kill(done));
   });
 }
+
+/** Runs `check` while these functions of `node:fs` fail. */
+async function whileFailing(
+  names: readonly ('statSync' | 'readFileSync' | 'readdirSync' | 'readlinkSync')[],
+  code: string,
+  check: () => unknown,
+): Promise<void> {
+  for (const name of names) {
+    const real = fs[name] as (...args: unknown[]) => unknown;
+    mock.method(fs, name, (path: string, ...rest: unknown[]) => {
+      // Records stay readable.
+      if (path.startsWith(join(dataDir, 'disks'))) return real(path, ...rest);
+      throw Object.assign(new Error(code), { code });
+    });
+  }
+  syncBuiltinESMExports();
+  try {
+    await check();
+  } finally {
+    mock.restoreAll();
+    syncBuiltinESMExports();
+  }
+}
+
+test('only an error that is known to be an answer counts as "nothing there"', () => {
+  const error = (code: string) => Object.assign(new Error(code), { code });
+  assert.equal(nullUnlessFailed(error('ENOENT')), null);
+  assert.throws(() => nullUnlessFailed(error('EREMOTEIO')), { errno: 'EREMOTEIO' });
+  assert.throws(() => nullUnlessFailed(new TypeError('x')), { code: 'ERR_DWCP_INTERNAL' });
+});
+
+test('a process that cannot be inspected has neither ended nor closed its files', async () => {
+  const runDirectory = makeRunDirectory(dataDir);
+  const errno = 'EMFILE';
+  await whileFailing(['readFileSync'], errno, async () => {
+    await assert.rejects(killAll(runDirectory), { errno });
+    for (const look of [commandLine, idsOf]) assert.throws(() => look(process.pid), { errno });
+  });
+  await whileFailing(['readdirSync'], errno, () => {
+    for (const look of [descriptorLinks, filesOpenIn])
+      assert.throws(() => look(process.pid), { errno });
+  });
+});
+
+test('a TPM state that cannot be read is neither blank, nor current, nor unused', async () => {
+  const state = TpmState.create(dataDir, '2.0');
+  writeFileSync(state.file, 'keys');
+  state.makeCurrent('db', true);
+  const errno = 'ESTALE';
+  await whileFailing(['statSync'], errno, () =>
+    assert.throws(() => TpmState.current(dataDir, ['2.0']), { errno }),
+  );
+  await whileFailing(['readlinkSync'], errno, () =>
+    assert.throws(() => state.removeIfUnused(), { errno }),
+  );
+  await whileFailing(['readFileSync'], errno, () => assert.throws(() => state.vm, { errno }));
+});
+
+test('a stale image does not boot because its storage failed during the check', async () => {
+  const file = join(dataDir, 'left.raw');
+  writeFileSync(file, '');
+  const image = { disk: 'vda', file, format: 'raw', sizeBytes: 0, writtenMs: 0 } as const;
+  new ImageRecords(dataDir).write({
+    ...image,
+    vm: 'db',
+    migrationId: 'm',
+    epoch: 1,
+    state: 'left',
+  });
+  const check = () => refuseStaleArguments(dataDir, 'db', ['-drive', `file=${file}`]);
+  assert.throws(check, /out of date/);
+  await whileFailing(['statSync'], 'EIO', () => assert.throws(check, { errno: 'EIO' }));
+});
+
+test('a running domain with a damaged status file is not taken for stopped', async (t) => {
+  const [socket, directory] = [join(dataDir, 'libvirt-sock'), join(dataDir, 'qemu')];
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, 'web.xml'), '<domstatus');
+  assert.deepEqual(await activeDomains(socket, []), []);
+  const qemu = spawn('sleep', ['600'], { argv0: 'guest=web,' });
+  t.after(() => qemu.kill());
+  writeFileSync(join(directory, 'web.pid'), `${qemu.pid}`);
+  await assert.rejects(activeDomains(socket, []), /cannot read .*web\.xml/);
+});
+
+test('a question that QEMU never answered is not a property that it lacks', async () => {
+  const read = (code: 'ERR_DWCP_QMP' | 'ERR_DWCP_TIMEOUT') => {
+    const qmp = { ask: () => Promise.reject(new DwcpError(code, 'no')) } as unknown as Qmp;
+    return backendOption(qmp, 'ram', 'memory-backend-ram');
+  };
+  assert.equal((await read('ERR_DWCP_QMP')).name, 'object');
+  await assert.rejects(read('ERR_DWCP_TIMEOUT'), { code: 'ERR_DWCP_TIMEOUT' });
+});

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminClient } from '../../agent/admin-client.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
-import { textOf } from '../../hypervisors/vmm/find-process.ts';
+import { certainTextOf } from '../../hypervisors/vmm/find-process.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
@@ -55,13 +55,13 @@ async function readFiles(): Promise<RemovalFacts> {
 }
 
 function guardedUuids(): readonly string[] {
-  return uuidsIn(textOf(hookFileOf(DEFAULT_LIBVIRT_SOCKET)));
+  return uuidsIn(certainTextOf(hookFileOf(DEFAULT_LIBVIRT_SOCKET)));
 }
 
 function guardedDomains(): readonly string[] {
   const uuids = guardedUuids();
   const isGuarded = (file: string): boolean =>
-    uuids.includes(/<uuid>(.*?)</.exec(textOf(file))?.[1] ?? '');
+    uuids.includes(/<uuid>(.*?)</.exec(certainTextOf(file))?.[1] ?? '');
   return DOMAIN_DIRECTORIES.flatMap((directory) =>
     namesIn(directory)
       .filter((name) => name.endsWith('.xml') && isGuarded(join(directory, name)))

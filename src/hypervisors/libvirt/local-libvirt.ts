@@ -80,8 +80,11 @@ export class HostLibvirt implements LocalLibvirt {
   read(name: string, done: Completion<LocalDomain | null>): void {
     const { isSaved, wasActive, clock, overlays } = this.#parts;
     // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
-    if (!this.isPresent() && !wasActive(name) && !isSaved(name))
-      return void clock.setTimer(clock.nowUs(), () => done(succeeded(null)));
+    const mayExist = attempt(() => this.isPresent() || wasActive(name) || isSaved(name));
+    if (!(mayExist.ok && mayExist.value))
+      return void clock.setTimer(clock.nowUs(), () =>
+        done(mayExist.ok ? succeeded(null) : mayExist),
+      );
     const found = overlays?.found(name);
     const read: typeof done = (outcome) => {
       const domain = outcome.ok ? outcome.value : null;

@@ -3,12 +3,12 @@
  * file describes the process, because a frozen process cannot be asked.
  */
 
-import { existsSync, readdirSync, unlinkSync } from 'node:fs';
+import { existsSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { HOST_RECORDS } from '../host-records.ts';
-import { readStartTicks } from '../process-fence.ts';
-import { ifPresent, readRecordFile } from '../record-file.ts';
+import { identifyProcess } from '../process-fence.ts';
+import { ifPresent, listRecordFiles, readRecordFile } from '../record-file.ts';
 import { shortPath } from '../short-path.ts';
 import { allPids, commandLine } from '../vmm/find-process.ts';
 import { descriptionSchema, type GuestProcess } from './control.ts';
@@ -65,13 +65,7 @@ export function removeGuestFiles(socketPath: string): void {
 
 export function listGuestFiles(dataDir: string): readonly FoundGuest[] {
   const directory = guestDirectory(dataDir);
-  let names: readonly string[];
-  try {
-    names = readdirSync(directory);
-  } catch {
-    return [];
-  }
-  return names.flatMap((name) => {
+  return listRecordFiles(HOST_RECORDS, directory).flatMap((name) => {
     if (!name.endsWith('.pid')) return [];
     const socketPath = join(directory, name.replace(/\.pid$/, '.sock'));
     const file = readGuestFile(socketPath);
@@ -92,8 +86,8 @@ export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
     // So also check that the socket exists in ours.
     const isOurs = dirname(socketPath) === directory && existsSync(socketPath);
     if (!isOurs || readGuestFile(socketPath) !== null) return [];
-    const startTicks = readStartTicks(pid);
-    return startTicks === null ? [] : [{ name: '', pid, startTicks, process: null, socketPath }];
+    const found = identifyProcess(pid);
+    return found === null ? [] : [{ ...found, name: '', process: null, socketPath }];
   });
 }
 

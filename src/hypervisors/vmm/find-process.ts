@@ -2,11 +2,11 @@
 
 import { readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
-import { nullUnlessFailed } from '../failed-reads.ts';
+import { readOrNull } from '../failed-reads.ts';
 
 /** A process's command-line arguments; empty if the process is gone. */
 export function commandLine(pid: number): readonly string[] {
-  return textOf(`/proc/${pid}/cmdline`).split('\0').slice(0, -1);
+  return certainTextOf(`/proc/${pid}/cmdline`).split('\0').slice(0, -1);
 }
 
 /**
@@ -16,12 +16,12 @@ export function commandLine(pid: number): readonly string[] {
 export function folderOf(pid: number): string {
   const folder = linkOf(`/proc/${pid}/cwd`);
   if (!commandLine(pid).some((arg) => /^--?daemonize$/.test(arg))) return folder;
-  return /(?:^|\0)PWD=([^\0]+)/.exec(textOf(`/proc/${pid}/environ`))?.[1] ?? folder;
+  return /(?:^|\0)PWD=([^\0]+)/.exec(certainTextOf(`/proc/${pid}/environ`))?.[1] ?? folder;
 }
 
 /** The processes that have exactly this argument on their command line. */
-export function processesWith(arg: string, read: typeof textOf = textOf): readonly number[] {
-  return allPids().filter((pid) => read(`/proc/${pid}/cmdline`).split('\0').includes(arg));
+export function processesWith(arg: string): readonly number[] {
+  return allPids().filter((pid) => certainTextOf(`/proc/${pid}/cmdline`).split('\0').includes(arg));
 }
 
 /**
@@ -53,11 +53,7 @@ export function isListening(path: string): boolean {
 /** The link targets of a process's descriptors. Empty when the process is gone. */
 export function descriptorLinks(pid: number): readonly string[] {
   const folder = `/proc/${pid}/fd`;
-  try {
-    return readdirSync(folder).map((fd) => linkOf(`${folder}/${fd}`));
-  } catch {
-    return [];
-  }
+  return (readOrNull(() => readdirSync(folder)) ?? []).map((fd) => linkOf(`${folder}/${fd}`));
 }
 
 interface ListeningSocket {
@@ -97,19 +93,12 @@ export function textOf(path: string): string {
   }
 }
 
-/** Like {@link textOf}, for a caller that takes an empty string to mean that a process is gone. */
+/** Like {@link textOf}, for a caller that takes an empty string to mean that nothing is there. */
 export function certainTextOf(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch (error) {
-    return nullUnlessFailed(error) ?? '';
-  }
+  return readOrNull(() => readFileSync(path, 'utf8')) ?? '';
 }
 
+/** Empty if `path` is no link, such as a descriptor that was closed meanwhile. */
 export function linkOf(path: string): string {
-  try {
-    return readlinkSync(path);
-  } catch {
-    return ''; // Closed meanwhile.
-  }
+  return readOrNull(() => readlinkSync(path)) ?? '';
 }

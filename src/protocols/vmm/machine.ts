@@ -49,3 +49,9 @@ export function isRefusal(error: unknown): boolean {
 export function isDisconnection(error: DwcpError): boolean {
   return !isRefusal(error) && error.code !== 'ERR_DWCP_TIMEOUT' && error.code !== 'ERR_DWCP_LIMIT';
 }
+
+/** For a `catch`: null if QEMU refused the question. One that got no answer says nothing, and throws. */
+export function nullIfRefused(error: unknown): null {
+  if (isRefusal(error)) return null;
+  throw error;
+}

@@ -10,7 +10,7 @@ import type { LibvirtConnection, LibvirtDaemon } from '../../../ports/libvirt/da
 import type { HookState } from '../../../ports/libvirt/host.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import { textOf } from '../../vmm/find-process.ts';
+import { certainTextOf } from '../../vmm/find-process.ts';
 import { SHARED_PLACES } from './hook-owners.ts';
 import { ALLOW, hookProgram, QUESTIONS, uuidsIn } from './hook-program.ts';
 import { daemonPids, isInstalled, rootOf } from './installation.ts';
@@ -49,7 +49,7 @@ export class RealHook implements DomainHook, HookState {
   }
 
   guarded(): readonly string[] {
-    return uuidsIn(textOf(this.#isOurs() ? this.#file : this.#guardedFile));
+    return uuidsIn(certainTextOf(this.#isOurs() ? this.#file : this.#guardedFile));
   }
 
   guard(uuids: readonly string[], done: Completion<void>): void {
@@ -69,7 +69,7 @@ export class RealHook implements DomainHook, HookState {
   keepOwners(uuid: string, places: readonly string[]): void {
     const file = join(this.#pipes, SHARED_PLACES, uuid);
     const text = places.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
-    if (textOf(file) === text) return;
+    if (certainTextOf(file) === text) return;
     fs.mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
     fs.writeFileSync(`${file}.new`, text);
     fs.renameSync(`${file}.new`, file);
@@ -87,7 +87,7 @@ export class RealHook implements DomainHook, HookState {
 
   /** Another agent on this machine may have installed the hook, with its own pipes. */
   #isOurs(): boolean {
-    const program = textOf(this.#file);
+    const program = certainTextOf(this.#file);
     return program.includes(`pipes='${this.#pipes.replaceAll("'", "'\\''")}'\n`);
   }
 
@@ -96,7 +96,7 @@ export class RealHook implements DomainHook, HookState {
     this.#listen();
     // libvirt ignores a hook that is not executable.
     const mode = fs.statSync(this.#file, { throwIfNoEntry: false })?.mode ?? 0;
-    const before = mode & S_IXUSR ? textOf(this.#file) : '';
+    const before = mode & S_IXUSR ? certainTextOf(this.#file) : '';
     const program = hookProgram(this.#pipes, uuids);
     const reloaded = join(this.#pipes, 'reloaded');
     if (before === '') fs.rmSync(reloaded, { force: true });
@@ -107,7 +107,7 @@ export class RealHook implements DomainHook, HookState {
     }
     // After the hook, which must guard its domains even if the data directory is full.
     const list = uuids.join('\n');
-    if (textOf(this.#guardedFile) !== list) fs.writeFileSync(this.#guardedFile, list);
+    if (certainTextOf(this.#guardedFile) !== list) fs.writeFileSync(this.#guardedFile, list);
     // The file makes up for a crash between the first installation and the reload.
     if (fs.existsSync(reloaded)) return;
     if (daemonPids(this.#socket).length > 0) await Promise.race([this.#reload(), unanswered()]);

@@ -1,11 +1,11 @@
 /** The production implementation of `LocalLibvirt`. */
 
-import { existsSync } from 'node:fs';
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
 import { writtenFiles } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { complete } from '../../../util/promised.ts';
+import { isThere } from '../../failed-reads.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtParts } from '../local-libvirt.ts';
@@ -31,13 +31,13 @@ export function realLocalLibvirt(
   return new HostLibvirt({
     ...driver,
     isPresent: () => hasLibvirt(libvirt),
-    isSaved: (name) => existsSync(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
-    wasActive: (name) => existsSync(`${rootOf(socket)}/run/libvirt/qemu/${name}.xml`),
+    isSaved: (name) => isThere(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
+    wasActive: (name) => isThere(`${rootOf(socket)}/run/libvirt/qemu/${name}.xml`),
     activeDomains: (paths, done) => complete(() => activeDomains(socket, paths), done),
     overlays: new RealOverlaySearch(),
     checkFiles: (name, spec, done) =>
       complete(async () => {
-        refuseStaleDisks(new ImageRecords(dataDir).checked(name), parseXml(spec.xml));
+        refuseStaleDisks(ImageRecords.strict(dataDir).checked(name), parseXml(spec.xml));
         await refuseUnknownOverlays(name, writtenFiles(spec), spec.unusedOverlays);
       }, done),
   });

@@ -1,7 +1,7 @@
 /** Finds the running domains in libvirt's run directory, which works while its daemon cannot answer. */
 
 import { readdir, readFile, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ActiveDomain } from '../../../ports/domains.ts';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
@@ -61,9 +61,11 @@ async function readDomains(socket: string): Promise<readonly ActiveDomain[]> {
   const domains: ActiveDomain[] = [];
   const files = (await readdir(directory).catch(nullUnlessFailed)) ?? [];
   for (const file of files.filter((name) => name.endsWith('.xml'))) {
-    const status = await readFile(join(directory, file), 'utf8')
+    const path = join(directory, file);
+    const status = await readFile(path, 'utf8')
       .then(parseXml)
-      .catch(nullUnlessFailed);
+      // A damaged file may hide the disks of a domain that runs.
+      .catch((error) => findQemu(socket, basename(file, '.xml')) && nullUnlessFailed(error, path));
     const domain = status && find(status, 'domain');
     if (!domain) continue;
     const [name = '', uuid = ''] = [textAt(domain, 'name'), textAt(domain, 'uuid')];

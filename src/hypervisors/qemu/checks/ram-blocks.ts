@@ -4,6 +4,7 @@
  * would notice a mismatch only after all memory was copied.
  */
 import { z } from 'zod';
+import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 
@@ -18,7 +19,8 @@ const schema = z.record(z.string(), z.number());
 /** Parses the human monitor's text, because QMP has no stable query for RAM blocks. */
 export async function readRamBlocks(qmp: Pick<Qmp, 'ask'>): Promise<RamBlocks> {
   const command = { 'command-line': 'info ramblock' };
-  const table = await qmp.ask<string>('human-monitor-command', command).catch(() => '');
+  const table =
+    (await qmp.ask<string>('human-monitor-command', command).catch(nullIfRefused)) ?? '';
   // The columns are name, page size, offset and used bytes.
   const rows = [...table.matchAll(/^ *(\S+) +\d+ \w+ +0x\w+ +(0x\w+)/gm)];
   const sizes = rows.map(([, name = '', used]) => [name, Number(used)] as const);

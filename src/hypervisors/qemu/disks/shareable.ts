@@ -2,6 +2,7 @@
 import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { notCopied } from '../../../protocols/vmm/disks/selection.ts';
+import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 
@@ -14,7 +15,7 @@ export async function refuseShareable(
     if (path === null || medium === null || medium.isReadOnly) continue;
     const disk = copied.find(({ file }) => file === imageFile(medium.file));
     // Some devices, such as flash, lack the property.
-    if (disk && (await qmp.ask('qom-get', { path, property: 'share-rw' }).catch(() => false)))
+    if (disk && (await qmp.ask('qom-get', { path, property: 'share-rw' }).catch(nullIfRefused)))
       throw notCopied(disk.name, 'it has share-rw=on, so other VMs may write to it too');
   }
 }

@@ -8,7 +8,8 @@ import type { Template } from '../../../ports/vms.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { identityOf } from '../../image-files.ts';
+import { nullUnlessFailed } from '../../failed-reads.ts';
+import { certainIdentityOf } from '../../image-files.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { compareContent, readContent } from '../../vmm/disks/contents/content.ts';
 import { placed } from '../../vmm/inventory.ts';
@@ -58,7 +59,7 @@ export async function refuseOtherTemplates(
 /** The backing files that the arguments or the images' headers name. */
 async function backingFilesOf(args: readonly string[]): Promise<readonly string[]> {
   const options = readCommandLine(args);
-  const isImage = (file: string): boolean => identityOf(file) !== null;
+  const isImage = (file: string): boolean => certainIdentityOf(file) !== null;
   const images = options
     .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
     // The first bytes of a raw disk are the guest's, whatever they look like.
@@ -76,7 +77,7 @@ async function backingFilesOf(args: readonly string[]): Promise<readonly string[
 }
 
 async function backingFileOf(image: string): Promise<string | null> {
-  const handle = await open(image, 'r').catch(() => null);
+  const handle = await open(image, 'r').catch(nullUnlessFailed);
   if (handle === null) return null;
   try {
     const { buffer: header } = await handle.read(Buffer.alloc(QCOW2.headerBytes), 0, undefined, 0);

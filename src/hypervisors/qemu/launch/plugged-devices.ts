@@ -1,4 +1,6 @@
 /** Command-line options for hot-plugged devices, rebuilt from their properties in QEMU. */
+
+import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
@@ -44,7 +46,7 @@ export async function readPlugged(qmp: Qmp, device: DeviceDefinition): Promise<P
   const settings: Record<string, unknown> = {};
   const objects: string[] = [];
   // An unreadable property is left unset.
-  const values = await Promise.all(properties.map(({ name }) => get(name).catch(() => null)));
+  const values = await Promise.all(properties.map(({ name }) => get(name).catch(nullIfRefused)));
   properties.forEach((property, index) => {
     const value = settingOf(property, values[index]);
     if (value === undefined) return;

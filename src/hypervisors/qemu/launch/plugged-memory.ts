@@ -1,4 +1,6 @@
 /** Command-line options for memory that was hot-plugged into a VM. */
+
+import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 
@@ -17,7 +19,7 @@ export async function backendOption(qmp: Qmp, id: string, type: string): Promise
   const path = `/objects/${id}`;
   // Each backend type has only some of these properties.
   const asked = SETTINGS.map((property) =>
-    qmp.ask('qom-get', { path, property }).catch(() => null),
+    qmp.ask('qom-get', { path, property }).catch(nullIfRefused),
   );
   const values = await Promise.all(asked);
   const known = SETTINGS.map((name, index) => [name, optionValueOf(values[index])] as const);

@@ -1,5 +1,6 @@
 /** The character devices of a command line, updated for `chardev-add`, `-change` and `-remove`. */
 import { realpathSync } from 'node:fs';
+import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
@@ -64,7 +65,7 @@ async function readChardevs(qmp: Qmp): Promise<readonly Chardev[]> {
   for (const { path, type } of await childrenOf(qmp, '/chardevs')) {
     const kind = type.replace(/^chardev-/, '');
     const asked = kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
-    const address = await asked?.catch(() => null);
+    const address = await asked?.catch(nullIfRefused);
     chardevs.push({ ...address, id: path.slice('/chardevs/'.length), kind });
   }
   return chardevs;

@@ -3,6 +3,7 @@
  * in the same way. A source sends only names and values, and the destination chooses the commands.
  */
 import { command, type QmpCommand } from '../../../protocols/vmm/dialogue.ts';
+import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { type Block, driveName, type Node } from './blocks.ts';
@@ -118,7 +119,9 @@ interface Property {
 async function readProperties(qmp: Qmp, wanted: readonly Property[]): Promise<readonly Setting[]> {
   const read = async ({ path, owner, property, traits }: Property): Promise<Setting> => ({
     name: `${property} of ${owner}`,
-    value: await qmp.ask('qom-get', { path, property }).catch(() => undefined),
+    value: await qmp
+      .ask('qom-get', { path, property })
+      .catch((error) => nullIfRefused(error) ?? undefined),
     set: (value) => command('qom-set', { path, property, value }),
     ...traits,
   });
@@ -140,7 +143,7 @@ interface PciBus {
  * guest has numbered the buses.
  */
 export async function slotSettings(qmp: Qmp): Promise<readonly Setting[]> {
-  const buses = await qmp.ask<readonly PciBus[]>('query-pci').catch(() => []);
+  const buses = (await qmp.ask<readonly PciBus[]>('query-pci').catch(nullIfRefused)) ?? [];
   return (buses.find(({ bus }) => bus === 0)?.devices ?? []).map(({ slot, function: fn, id }) => ({
     name: `the device in PCI slot ${slot.toString(16)}.${fn}`,
     value: [id.vendor, id.device].map((part) => part.toString(16).padStart(4, '0')).join(':'),

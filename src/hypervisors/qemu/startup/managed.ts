@@ -9,7 +9,7 @@ import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { promised } from '../../../util/promised.ts';
 import { identifyProcess, kill, type ProcessIdentity } from '../../process-fence.ts';
 import { longPath } from '../../short-path.ts';
-import { certainTextOf, processesWith } from '../../vmm/find-process.ts';
+import { processesWith } from '../../vmm/find-process.ts';
 import { endedBy, openQmp, qmpArgument } from '../../vmm/launch.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
@@ -66,9 +66,7 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
 
 /** The QMP socket of the QEMU that was started for this run directory, if that QEMU is alive. */
 export function liveSocketOf(runDirectory: string): string | null {
-  const name = namesOf(runDirectory).find(
-    (each) => processesWith(qmpArgument(each), certainTextOf).length > 0,
-  );
+  const name = namesOf(runDirectory).find((each) => processesWith(qmpArgument(each)).length > 0);
   return name === undefined ? null : join(name, 'qmp');
 }
 

@@ -8,7 +8,13 @@ import { parseArgs } from 'node:util';
 import { attempt } from '../../../util/steps.ts';
 import { type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
 import { Settings } from '../../vmm/command-line.ts';
-import { allPids, commandLine, descriptorLinks, linkOf, textOf } from '../../vmm/find-process.ts';
+import {
+  allPids,
+  certainTextOf,
+  commandLine,
+  descriptorLinks,
+  linkOf,
+} from '../../vmm/find-process.ts';
 import type { TpmVersion } from './state.ts';
 
 /** The options with which swtpm encrypts its state: on disk, and for a migration. */
@@ -37,7 +43,7 @@ export const INHERITED_DIRECTORY = '/proc/self/fd/3';
 const CONNECTED = '03';
 
 export function allSwtpms(): readonly Swtpm[] {
-  const pids = allPids().filter((pid) => textOf(`/proc/${pid}/comm`).startsWith('swtpm'));
+  const pids = allPids().filter((pid) => certainTextOf(`/proc/${pid}/comm`).startsWith('swtpm'));
   const table = namedSockets();
   return pids.flatMap((pid) => {
     const links = descriptorLinks(pid);
@@ -47,7 +53,8 @@ export function allSwtpms(): readonly Swtpm[] {
     if (own.length === 0 || startTicks === null) return [];
     const folder = linkOf(`/proc/${pid}/cwd`);
     const variable = (name: string): string | null =>
-      new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(textOf(`/proc/${pid}/environ`))?.[1] ?? null;
+      new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(certainTextOf(`/proc/${pid}/environ`))?.[1] ??
+      null;
     const settings = readSwtpmArguments(commandLine(pid), folder, variable('TPM_PATH'));
     const isInherited = settings.statePath === INHERITED_DIRECTORY;
     return {
@@ -88,7 +95,7 @@ export function readSwtpmArguments(
 
 function namedSockets(): readonly { name: string; state: string; link: string }[] {
   // Read twice, because the kernel may skip a line if another socket closes during a read.
-  const lines = `${textOf('/proc/net/unix')}${textOf('/proc/net/unix')}`.split('\n');
+  const lines = `${certainTextOf('/proc/net/unix')}${certainTextOf('/proc/net/unix')}`.split('\n');
   return [...new Set(lines)].flatMap((line) => {
     const [, , , , , state = '', inode, ...name] = line.trim().split(/\s+/);
     return name.length === 0 ? [] : [{ name: name.join(' '), state, link: `socket:[${inode}]` }];

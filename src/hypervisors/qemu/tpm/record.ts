@@ -1,9 +1,10 @@
 /** Which swtpm serves a QEMU. It is recorded in the run directory, so that it outlives the agent. */
 
-import { existsSync, rmdirSync, rmSync } from 'node:fs';
+import { rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
+import { isThere } from '../../failed-reads.ts';
 import { HOST_RECORDS } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-fence.ts';
 import { ifPresent, readRecordFile } from '../../record-file.ts';
@@ -72,7 +73,7 @@ export function stateOf(record: Pick<TpmRecord, 'statePath' | 'version'> | null)
 export function ownTpmState(runDirectory: string, vm: string): void {
   const record = readTpmRecord(runDirectory);
   const state = stateOf(record);
-  if (state?.isGeneration && existsSync(state.file)) {
+  if (state?.isGeneration && isThere(state.file)) {
     state.makeCurrent(vm, record?.own?.isShared ?? false);
   }
 }

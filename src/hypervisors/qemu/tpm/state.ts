@@ -12,7 +12,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import {
   closeSync,
-  existsSync,
   fsyncSync,
   linkSync,
   lstatSync,
@@ -26,7 +25,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { linkOf, textOf } from '../../vmm/find-process.ts';
+import { isThere } from '../../failed-reads.ts';
+import { certainTextOf, linkOf } from '../../vmm/find-process.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;
 export type TpmVersion = (typeof TPM_VERSIONS)[number];
@@ -53,7 +53,7 @@ export class TpmState {
       const file = join(directory, STATE_FILES[version]);
       const target = dirname(linkOf(file));
       const path = GENERATION.test(target) ? join(directory, target) : directory;
-      if (existsSync(file)) return new TpmState(path, version);
+      if (isThere(file)) return new TpmState(path, version);
     }
     return null;
   }
@@ -87,12 +87,12 @@ export class TpmState {
 
   /** The VM that the state belongs to. Null if dwcp never ran it. */
   get vm(): string | null {
-    return (this.isGeneration && textOf(join(this.path, 'vm'))) || null;
+    return (this.isGeneration && certainTextOf(join(this.path, 'vm'))) || null;
   }
 
   /** The mark ends when the state changes, as when an operator copies the current one here. */
   get isLeftBehind(): boolean {
-    return existsSync(this.file) && textOf(join(this.path, 'left')) === this.#hash();
+    return isThere(this.file) && certainTextOf(join(this.path, 'left')) === this.#hash();
   }
 
   /** The same text on two hosts means that they see the same directory. Null if it was never used. */
@@ -112,14 +112,14 @@ export class TpmState {
     const link = join(this.directory, basename(this.file));
     const isOutdated = former?.isLeftBehind ?? false;
     const kept = `${link}.before-${name}`;
-    if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !existsSync(kept)) {
+    if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !isThere(kept)) {
       linkSync(link, kept);
     }
     writeAnew(join(this.path, 'vm'), vm);
     const next = join(this.path, 'link');
     rmSync(next, { force: true });
     symlinkSync(join(name, basename(this.file)), next);
-    if (existsSync(this.file)) sync(this.file);
+    if (isThere(this.file)) sync(this.file);
     renameSync(next, link);
     sync(this.directory);
     if (isOutdated && former?.isGeneration) rmSync(former.path, { recursive: true, force: true });
@@ -136,7 +136,7 @@ export class TpmState {
   /** Removes a generation that never became current, or that another has succeeded. */
   removeIfUnused(): void {
     if (!this.isGeneration || this.isCurrent) return;
-    if (this.vm !== null && existsSync(this.file) && !this.#current()?.isGeneration) return;
+    if (this.vm !== null && isThere(this.file) && !this.#current()?.isGeneration) return;
     const link = join(this.directory, basename(this.file));
     // A new TPM is made current before swtpm has written its state, which it may never do.
     const isLinked = lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink();

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
-import { textOf } from '../find-process.ts';
+import { certainTextOf } from '../find-process.ts';
 
 /** A user or a group. `name` is null for a number that the host's database lacks. */
 export interface Named {
@@ -54,7 +54,7 @@ export const accountSchema: z.ZodType<Account> = z.object({
 
 /** The effective ids of a process. Null if it is gone. */
 export function idsOf(pid: number): AccountIds | null {
-  const status = textOf(`/proc/${pid}/status`);
+  const status = certainTextOf(`/proc/${pid}/status`);
   const numbers = (key: string): readonly number[] =>
     (new RegExp(`^${key}:.*`, 'm').exec(status)?.[0].match(/\d+/g) ?? []).map(Number);
   const [uid, gid] = [numbers('Uid')[1], numbers('Gid')[1]];

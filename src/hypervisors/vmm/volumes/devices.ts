@@ -3,6 +3,7 @@
 import { readdir, readFile, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { kernelBootId } from '../../../system/boot-id.ts';
+import { nullUnlessFailed } from '../../failed-reads.ts';
 import { NAMES_MAX } from './schemas.ts';
 
 const SECTOR_BYTES = 512;
@@ -23,7 +24,7 @@ export async function issuedNames(link: string, sysfs = '/sys'): Promise<readonl
   if (wwid !== '') return UNIQUE_WWID.test(wwid) && !TGT_DEFAULT.test(wwid) ? [`wwid:${wwid}`] : [];
   const part = await stackedPart(node);
   if (part === null) return [];
-  const lower = await readdir(join(node, 'slaves')).catch(() => []);
+  const lower = (await readdir(join(node, 'slaves')).catch(nullUnlessFailed)) ?? [];
   const below = await Promise.all(
     lower.map((name) => issuedNames(join(node, 'slaves', name), sysfs)),
   );
@@ -52,7 +53,7 @@ export async function writesTo(node: string): Promise<string | undefined> {
 /** The file that a loop device shows in full. Null for other devices, and if it is out of sight. */
 export async function loopFile(node: string): Promise<string | null> {
   const file = await attribute(node, 'loop/backing_file');
-  const found = await stat(file).catch(() => null);
+  const found = await stat(file).catch(nullUnlessFailed);
   const sectors = Number(await attribute(node, 'size'));
   return found?.isFile() && Math.floor(found.size / SECTOR_BYTES) === sectors ? file : null;
 }

@@ -8,8 +8,9 @@ import { kernelBootId } from '../../../system/boot-id.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { mountSourceOf } from '../../../system/mount-table.ts';
-import { type Completion, DwcpError } from '../../../util/errors.ts';
+import type { Completion } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
+import { nullUnlessFailed } from '../../failed-reads.ts';
 import { type CephAccess, findCephImage } from './ceph.ts';
 import { issuedNames, labelOf, loopFile, writesTo } from './devices.ts';
 import { OneAtATime } from './one-at-a-time.ts';
@@ -25,10 +26,6 @@ interface Resolved {
 
 /** Storage that hangs blocks a thread for each call, and the log's fsync needs one of Node's four. */
 const perStorage = new OneAtATime();
-
-const ABSENT = ['ENOENT', 'ENOTDIR', 'ENXIO', 'ENOMEDIUM'];
-/** EINVAL comes from a file system without O_DIRECT. */
-const NOT_POSSIBLE = ['EACCES', 'EPERM', 'EINVAL'];
 
 export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
   const mounts = statSync('/proc/self/ns/mnt', { throwIfNoEntry: false })?.ino;
@@ -58,17 +55,8 @@ function onVolume<T>(
   const working = perStorage.run(storageOf(file), () =>
     resolve(file).then((volume) => volume && work(volume)),
   );
-  complete(() => working.catch((error) => unlessFaulty(file, error)), done);
-}
-
-/** A volume whose storage fails is not missing, and must not slip past its checks as if it were. */
-function unlessFaulty(file: string, cause: NodeJS.ErrnoException): null {
-  if ([...ABSENT, ...NOT_POSSIBLE].includes(cause.code ?? '')) return null;
-  const hint = 'Check that its storage works on every host, and try again.';
-  throw new DwcpError('ERR_DWCP_STORAGE', `cannot examine ${file}: ${cause.message}`, {
-    hint,
-    cause,
-  });
+  // A volume whose storage fails is not missing, and must not slip past its checks as if it were.
+  complete(() => working.catch((error) => nullUnlessFailed(error, file)), done);
 }
 
 /** The device, or the server or disk of the file's mount. It is found without touching that storage. */

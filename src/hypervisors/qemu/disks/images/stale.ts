@@ -19,7 +19,7 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];
   });
   refuseStale(
-    new ImageRecords(dataDir).checked(vm),
+    ImageRecords.strict(dataDir).checked(vm),
     texts.map((text) => resolve(text)),
   );
 }
@@ -29,7 +29,7 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
  * argument names, such as backing files.
  */
 export function refuseStaleProcess(dataDir: string, vm: string, pid: number): void {
-  refuseStale(new ImageRecords(dataDir).checked(vm), filesOpenIn(pid) ?? []);
+  refuseStale(ImageRecords.strict(dataDir).checked(vm), filesOpenIn(pid) ?? []);
 }
 
 /**
@@ -38,5 +38,5 @@ export function refuseStaleProcess(dataDir: string, vm: string, pid: number): vo
  * them.
  */
 export function refuseStaleDestination(dataDir: string, pid: number): void {
-  refuseStale(new ImageRecords(dataDir), filesOpenIn(pid) ?? [], ['left']);
+  refuseStale(ImageRecords.strict(dataDir), filesOpenIn(pid) ?? [], ['left']);
 }

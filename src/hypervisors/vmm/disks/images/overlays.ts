@@ -4,6 +4,8 @@ import { dirname, join, resolve } from 'node:path';
 import { nullUnlessFailed } from '../../../failed-reads.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
+/** The backing file's name is in the first cluster. */
+const HEADER_BYTES_MAX = 2 ** 21;
 const BACKING_NAME_BYTES_MAX = 1023;
 /** Covers a disk of 64 TiB at the default cluster size. */
 const L1_BYTES_MAX = 2 ** 20;
@@ -67,6 +69,8 @@ async function backingFileOf(file: string): Promise<string | null> {
     const length = Math.min(header.readUInt32BE(16), BACKING_NAME_BYTES_MAX);
     if (header.readUInt32BE(0) !== QCOW2_MAGIC || length === 0) return null;
     const offset = Number(header.readBigUInt64BE(8));
+    // The first bytes of a raw disk are its guest's, and must not keep its neighbours from starting.
+    if (offset > HEADER_BYTES_MAX) return null;
     const { buffer: name } = await image.read(Buffer.alloc(length), 0, length, offset);
     return resolve(dirname(file), name.toString());
   } finally {

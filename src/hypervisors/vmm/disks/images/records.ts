@@ -15,7 +15,7 @@ import type {
   StoredRecord,
 } from '../../../../ports/vmm/disk-images.ts';
 import { HOST_RECORDS } from '../../../host-records.ts';
-import { identityOf, isDevice } from '../../../image-files.ts';
+import { certainIdentityOf, identityOf, isDevice } from '../../../image-files.ts';
 import {
   ifPresent,
   listRecordFiles,
@@ -56,6 +56,11 @@ export class ImageRecords implements ImageRecordStore {
   constructor(dataDir: string, host: ImageRecordHost = THIS_HOST) {
     this.#directory = resolve(dataDir, 'disks');
     this.#host = host;
+  }
+
+  /** For the checks before a VM runs: an image that cannot be examined may be a stale one. */
+  static strict(dataDir: string): ImageRecords {
+    return new ImageRecords(dataDir, { ...THIS_HOST, identityOf: certainIdentityOf });
   }
 
   /** The directory for a VM's image records. A VM's name is always a valid file name. */
