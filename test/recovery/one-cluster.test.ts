@@ -29,6 +29,10 @@ test('a host that founded its cluster alone only joins once it has had a peer', 
   assert.deepEqual(await joinInstead(options), {});
   rememberPeers(options, { log, peers: { list: () => formerPeers } } as unknown as SpawnedNode);
   assert.deepEqual(await joinInstead(options), { formerPeers, group });
+  const moved = { ...options, dataDir: join(dataDir, 'other') };
+  const listen = { host: '', port: 7000 };
+  assert.deepEqual(await joinInstead({ ...moved, listen }), { formerPeers, group });
+  assert.deepEqual(await joinInstead(moved), {}, 'a host without a fixed port is a new one');
   writeFileSync(`${identity.certFile}.peers`, '{');
   assert.deepEqual(await joinInstead(options), { formerPeers: [], group });
   allowNewCluster(options);

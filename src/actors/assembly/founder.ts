@@ -1,7 +1,7 @@
 /**
  * A host that is configured as the only voter bootstraps a cluster whenever its data directory is
  * empty. Once it has had peers, that would be a second cluster. So it keeps them in a file beside
- * its certificate, and from then on only joins.
+ * its certificate, and from then on only joins, also with another `dataDir`.
  */
 
 import { resolve } from 'node:path';
@@ -20,7 +20,6 @@ type Host = Pick<StartNodeOptions, 'dataDir' | 'identity'>;
 const PEERS_KEPT = 16;
 
 const schema = z.object({
-  /** One certificate may serve several clusters in turn, as it does in tests. */
   dataDir: z.string(),
   hasPeers: z.boolean(),
   peers: z.array(z.object({ id: z.string(), host: z.string(), port: z.number() })),
@@ -67,12 +66,16 @@ export function allowNewCluster(host: Host): void {
 
 /** Null if the host has never had a peer. */
 export async function formerPeersOf(
-  host: Host & Pick<StartNodeOptions, 'id'>,
+  host: Host & Pick<StartNodeOptions, 'id' | 'listen'>,
 ): Promise<readonly PeerAddress[] | null> {
   const read = readPeers(host);
   if (read.type === 'unreadable') return [];
-  if (read.type === 'present' && read.value.dataDir === resolve(host.dataDir))
-    return read.value.hasPeers ? read.value.peers : null;
+  if (read.type === 'present') {
+    const { dataDir, hasPeers, peers } = read.value;
+    if (dataDir === resolve(host.dataDir)) return hasPeers ? peers : null;
+    // A program's tests use one certificate for many clusters, on ports that the kernel picks.
+    if (hasPeers && host.listen.port !== 0) return peers;
+  }
   if (host.identity.renew !== true) return null;
   // Earlier releases wrote no such file, but the CA of `dwcp init` knows who has joined.
   const { authorityDirectoryOf, certifiedHosts } = await import('../../identity/online/grants.ts');
