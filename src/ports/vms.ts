@@ -160,8 +160,12 @@ export interface VmPorts {
     templates: readonly Template[],
     done: Completion<void>,
   ) => void;
-  /** Names an overlay beside `disk` that has newer writes. Absent if VMs get no snapshots. */
-  readonly findNewerOverlay?: (disk: string, done: Completion<string | null>) => void;
+  /** Names an overlay of `disk`, beside it or the `declared` disks, that has newer writes. Absent if VMs get no snapshots. */
+  readonly findNewerOverlay?: (
+    disk: string,
+    declared: readonly string[],
+    done: Completion<string | null>,
+  ) => void;
   /** Fails if this host lacks a file, a network, the user or the CPU of the VM. Starts nothing. */
   readonly admit?: (
     vm: string,

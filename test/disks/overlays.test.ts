@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, utimesSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { test } from 'node:test';
+import { refuseUnknownOverlays } from '../../src/hypervisors/libvirt/real/overlays.ts';
 import { findNewerOverlay } from '../../src/hypervisors/vmm/disks/images/overlays.ts';
 
 const DISK_WRITTEN_AT = 100;
@@ -48,3 +49,20 @@ for (const [name, files, expected] of [
     }
   });
 }
+
+test('an overlay in a directory that the definition names is found, also for a domain', async (t) => {
+  const root = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
+  t.after(() => rmSync(root, { recursive: true }));
+  const [disk, snapshots] = [join(root, 'disk'), join(root, 'snapshots')];
+  const top = join(snapshots, 'top');
+  mkdirSync(snapshots);
+  writeFileSync(disk, '');
+  utimesSync(disk, DISK_WRITTEN_AT, DISK_WRITTEN_AT);
+  writeFileSync(top, overlay(disk).bytes);
+  for (const declared of [snapshots, top, join(snapshots, 'next')]) {
+    assert.equal(await findNewerOverlay(disk, [declared]), top);
+    await assert.rejects(refuseUnknownOverlays('vm', [disk], [], [declared]), /top is a snapshot/);
+  }
+  utimesSync(top, DISK_WRITTEN_AT - 1, DISK_WRITTEN_AT - 1);
+  await refuseUnknownOverlays('vm', [disk], [], [snapshots]);
+});

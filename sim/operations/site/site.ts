@@ -167,7 +167,7 @@ export class Site {
       ...(this.features.has('reboots') && {
         checkMounts: (_vm, _spec, _templates, done) => this.#checkMounts(host, done),
       }),
-      findNewerOverlay: (disk, done) =>
+      findNewerOverlay: (disk, _declared, done) =>
         this.agents
           .guests(host)
           .answer(done, () => succeeded(storageOf(host).findNewerOverlay(disk))),

@@ -40,7 +40,8 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
     },
     checkMounts: (vm, spec, templates, done) =>
       complete(() => requireMounts(vm, [spec, templates], new UsedMounts(dataDir)), done),
-    findNewerOverlay: (disk, done) => complete(() => findNewerOverlay(disk), done),
+    findNewerOverlay: (disk, declared, done) =>
+      complete(() => findNewerOverlay(disk, declared), done),
     admit: (vm, spec, templates, done) =>
       complete(async () => {
         if (spec.kind !== 'qemu') return;

@@ -291,10 +291,11 @@ export class SpawnedVms {
 
   *#checkOverlays(vm: string, spec: StoredSpec): Steps<void> {
     const { findNewerOverlay } = this.#parts.ports;
-    if (findNewerOverlay === undefined) return;
+    if (findNewerOverlay === undefined || spec.kind !== 'qemu') return;
+    const declared = [...spec.sharedDisks, ...spec.localDisks];
     const definition = this.#definitions.get(vm);
     for (const disk of maybeCoveredImages(spec, definition, this.known.log().histories.get(vm))) {
-      const overlay = yield* call<string | null>((done) => findNewerOverlay(disk, done));
+      const overlay = yield* call<string | null>((done) => findNewerOverlay(disk, declared, done));
       if (overlay !== null) throw unloggedSnapshot(vm, disk, overlay);
     }
   }

@@ -38,7 +38,12 @@ export function realLocalLibvirt(
     checkFiles: (name, spec, done) =>
       complete(async () => {
         refuseStaleDisks(ImageRecords.strict(dataDir).checked(name), parseXml(spec.xml));
-        await refuseUnknownOverlays(name, writtenFiles(spec), spec.unusedOverlays);
+        await refuseUnknownOverlays(
+          name,
+          writtenFiles(spec),
+          spec.unusedOverlays,
+          spec.sharedDisks,
+        );
       }, done),
   });
 }

@@ -8,7 +8,12 @@ import { dirname, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
 import { staleDomain } from '../../../protocols/vms/domains/boot.ts';
 import { nullUnlessFailed } from '../../failed-reads.ts';
-import { type Listing, listImages } from '../../vmm/disks/images/overlays.ts';
+import {
+  directoriesOf,
+  type Listing,
+  listImages,
+  newerOverlayIn,
+} from '../../vmm/disks/images/overlays.ts';
 import type { OverlaySearch } from '../local-libvirt.ts';
 
 /** QEMU flushes a disk once more after libvirt has created the overlay. */
@@ -23,16 +28,23 @@ export async function refuseUnknownOverlays(
   vm: string,
   disks: readonly string[],
   unused: readonly DomainOverlay[] = [],
+  declared: readonly string[] = [],
 ): Promise<void> {
+  const directories = await directoriesOf(declared);
   for (const disk of disks) {
+    const refuse = (file: string): never => {
+      const what = `${file} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`;
+      throw staleDomain(vm, what);
+    };
     for (const { file, modifiedMs } of await overlaysOn(disk, listImages)) {
       // A backup tool may use one name every night, so the name alone proves nothing.
       if (unused.some((known) => known.file === file && known.modifiedMs === modifiedMs)) continue;
-      throw staleDomain(
-        vm,
-        `${file} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`,
-      );
+      refuse(file);
     }
+    // `unused` covers only the disk's own directory, so elsewhere only later writes count.
+    const others = directories.filter((directory) => directory !== dirname(resolve(disk)));
+    const elsewhere = await newerOverlayIn(others, disk);
+    if (elsewhere !== null) refuse(elsewhere);
   }
 }
 

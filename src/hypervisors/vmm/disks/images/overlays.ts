@@ -1,6 +1,6 @@
-/** Finds the qcow2 overlays that lie beside a disk, by their headers. */
+/** Finds the qcow2 overlays of a disk by their headers. Neither QEMU nor the disk knows where they are. */
 import { open, readdir, realpath, stat } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { nullUnlessFailed } from '../../../failed-reads.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
@@ -13,13 +13,37 @@ const L1_BYTES_MAX = 2 ** 20;
 /** Each qcow2 image in a directory that has a backing file, with that file. */
 export type Listing = ReadonlyMap<string, string>;
 
+/** The directories that a definition's disks name: each is one itself, or lies in one. */
+export async function directoriesOf(declared: readonly string[]): Promise<readonly string[]> {
+  const directories = new Set<string>();
+  for (const path of declared.filter(isAbsolute)) {
+    const found = await stat(path).catch(nullUnlessFailed);
+    if (found?.isDirectory()) directories.add(resolve(path));
+    else if (found === null || found.isFile()) directories.add(dirname(resolve(path)));
+  }
+  return [...directories];
+}
+
+/** As {@link newerOverlayIn}, beside `disk` and beside the VM's other declared disks. */
+export async function findNewerOverlay(
+  disk: string,
+  declared: readonly string[] = [],
+): Promise<string | null> {
+  const target = await realpath(disk).catch(nullUnlessFailed);
+  if (target === null) return null;
+  return newerOverlayIn(await directoriesOf([resolve(disk), target, ...declared]), disk);
+}
+
 /** The topmost overlay that holds data and was written after `disk`, or null. */
-export async function findNewerOverlay(disk: string): Promise<string | null> {
+export async function newerOverlayIn(
+  directories: readonly string[],
+  disk: string,
+): Promise<string | null> {
   const base = await stat(disk).catch(nullUnlessFailed);
   if (!base?.isFile()) return null;
   const names = new Set([resolve(disk), await realpath(disk)]);
   const images: [string, string][] = [];
-  for (const directory of new Set([...names].map(dirname)))
+  for (const directory of directories)
     images.push(...((await listImages(directory).catch(nullUnlessFailed)) ?? []));
   // A set also visits what is added during the loop, and ends a chain that loops.
   const chain = new Set(names);
