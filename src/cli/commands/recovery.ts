@@ -17,7 +17,10 @@ export function addRecoverCommand(group: Command): void {
     'go on without a quorum that is permanently lost',
     'dwcp group recover --host-is-fenced',
   )
-    .option('--host-is-fenced', 'confirm that every unreachable host is powered off')
+    .option(
+      '--host-is-fenced',
+      'confirm that every unreachable host is powered off; if they return together and reach no survivor, VMs run twice',
+    )
     .option('--dry-run', 'only show what would happen, and what may be lost');
   addConnectionOptions(command).action(async (options: FencedOptions) => {
     if (!options.hostIsFenced && !options.dryRun) {
