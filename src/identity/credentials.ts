@@ -3,8 +3,9 @@
  * Open connections keep the certificate that they began with.
  */
 
-import type { X509Certificate } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
+import type { Expiry } from '../ports/expiry.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { type IdentityFiles, loadNode } from './files.ts';
@@ -16,6 +17,8 @@ export class Credentials {
   #identity: NodeIdentity;
   #revoked: Revoked;
   #stamp: string;
+  /** Parsing is slow, and the host's report asks every few seconds. */
+  #certificateExpiries: readonly Expiry[] | null = null;
   readonly #listeners: (() => void)[] = [];
 
   private constructor(files: IdentityFiles | null, stamp: string, now: Loaded) {
@@ -51,6 +54,17 @@ export class Credentials {
   /** The revocation list; null if no `crlFile` is configured. */
   get revocationList(): RevocationList | null {
     return this.#revoked.list;
+  }
+
+  get expiries(): readonly Expiry[] {
+    const endOf = (pem: string): number => Date.parse(new X509Certificate(pem).validTo);
+    this.#certificateExpiries ??= [
+      { credential: 'certificate', untilMs: endOf(this.#identity.certificatePem) },
+      { credential: 'ca', untilMs: endOf(this.#identity.authorityPem) },
+    ];
+    const untilMs = this.revocationList?.nextUpdateMs;
+    const list = untilMs === undefined ? [] : [{ credential: 'crl', untilMs } as const];
+    return [...this.#certificateExpiries, ...list];
   }
 
   /** Whether the certificate's node id or serial number is revoked. */
@@ -103,6 +117,7 @@ export class Credentials {
   #use({ identity, revoked }: Loaded): void {
     this.#identity = identity;
     this.#revoked = revoked;
+    this.#certificateExpiries = null;
     for (const listener of this.#listeners) listener();
   }
 

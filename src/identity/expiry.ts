@@ -2,39 +2,21 @@
  * Warns before credentials expire. Every peer refuses an expired certificate, and an expired CRL
  * makes this host refuse every peer, unless the cluster renews its CRL itself.
  */
-import { X509Certificate } from 'node:crypto';
-import type { Expiry } from '../ports/expiry.ts';
 import type { Credentials } from './credentials.ts';
 
 const DAY_MS = 86_400_000;
 const SOON_DAYS = 30;
 const NOT_RENEWED = `the host with the CA's key is not renewing it; see the agent's log, and "If the CA is lost" in docs/how-to/certificates.md`;
 
-type Held = Pick<Credentials, 'identity' | 'revocationList' | 'isRenewed'>;
-
-/** Parsing is slow, and the host's report asks every few seconds. */
-const parsed = new WeakMap<Held['identity'], readonly Expiry[]>();
-
-export function expiriesOf({ identity, revocationList }: Held): readonly Expiry[] {
-  const endOf = (pem: string): number => Date.parse(new X509Certificate(pem).validTo);
-  const certificates = parsed.get(identity) ?? [
-    { credential: 'certificate', untilMs: endOf(identity.certificatePem) },
-    { credential: 'ca', untilMs: endOf(identity.authorityPem) },
-  ];
-  parsed.set(identity, certificates);
-  const untilMs = revocationList?.nextUpdateMs;
-  return certificates.concat(untilMs === undefined ? [] : { credential: 'crl', untilMs });
-}
-
-export function refusesPeersWithin(held: Held, ms: number): boolean {
+export function refusesPeersWithin(held: Credentials, ms: number): boolean {
   const thenMs = Date.now() + ms;
-  return expiriesOf(held).some(
+  return held.expiries.some(
     ({ credential, untilMs }) => untilMs <= thenMs && !(credential === 'crl' && held.isRenewed),
   );
 }
 
 /** One sentence with a remedy for each credential that has expired or will within 30 days. */
-export function expiringSoon(held: Held, nowMs: number = Date.now()): readonly string[] {
+export function expiringSoon(held: Credentials, nowMs: number = Date.now()): readonly string[] {
   const texts = {
     certificate: [
       'the certificate of this node',
@@ -46,7 +28,7 @@ export function expiringSoon(held: Held, nowMs: number = Date.now()): readonly s
       '"dwcp keys crl" signs a new one; with an expired CRL this host refuses every peer',
     ],
   };
-  return expiriesOf(held).flatMap(({ credential, untilMs }) => {
+  return held.expiries.flatMap(({ credential, untilMs }) => {
     if (untilMs - nowMs > SOON_DAYS * DAY_MS) return [];
     const [what, byHand] = texts[credential];
     const when = `${untilMs <= nowMs ? 'expired on' : 'is valid until'} ${new Date(untilMs).toISOString()}`;

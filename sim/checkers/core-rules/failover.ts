@@ -24,8 +24,8 @@ const BEFORE_CLAIM: Events = {
   'it has an old process': ({ known }) => {
     known.hasProcess = () => true;
   },
-  'its domain is migrating': ({ known }) => {
-    known.domains = { ...known.domains, isMigrating: () => true };
+  'the VM is migrating here': ({ known }) => {
+    known.isMigrating = () => true;
   },
   'it is drained': ({ known }) => {
     known.isDrained = () => true;

@@ -61,7 +61,8 @@ export class Stage extends Trial {
     this.cluster = this.clusterOf({ [SELF]: [], [THIRD]: [] });
     this.known = {
       self: SELF,
-      domains: { ...real.domains, isMigrating: () => false },
+      domains: real.domains,
+      isMigrating: () => false,
       log: () => this.log,
       group: () => this.group,
       deadHosts: () => this.dead,

@@ -1,7 +1,7 @@
 /** A running node's certificates: their expiry, their renewal, and changes to their files. */
 import type { Logger } from 'pino';
 import type { Credentials } from '../../identity/credentials.ts';
-import { expiriesOf, expiringSoon } from '../../identity/expiry.ts';
+import { expiringSoon } from '../../identity/expiry.ts';
 import type { Renewal } from '../../identity/online/renewal.ts';
 import { watchRevoked } from '../../identity/revocation-watch.ts';
 import type { Expiry } from '../../ports/expiry.ts';
@@ -36,7 +36,7 @@ export class IdentityOnDisk implements HostIdentity {
   }
 
   expiries(): readonly Expiry[] {
-    return expiriesOf(this.#credentials);
+    return this.#credentials.expiries;
   }
 
   reload(): void {

@@ -68,7 +68,7 @@ export function hostKnowledge(
         (host) => isDead(host) && !absent.includes(host),
       );
       // A host that could not connect to this one may be healthy.
-      return dead.length > 0 && view.credentialsExpireWithin(0) ? [] : dead;
+      return view.credentialsExpireWithin(0) ? [] : dead;
     },
     isLinked: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),
@@ -79,6 +79,7 @@ export function hostKnowledge(
     bootId: parts.ports.bootId ?? null,
     pendingEnds: () => parts.ends?.pending ?? new Map(),
     isOpening: (vm) => parts.adoption.opening.has(vm),
+    isMigrating: (vm) => parts.adoption.isMigrating(vm),
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
     specOf: (vm) => definitions.get(vm)?.spec ?? null,

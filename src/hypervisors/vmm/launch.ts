@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
-import { DwcpError, failed, outcomeOf } from '../../util/errors.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { leaveOurGroup } from '../control-group.ts';
 import { identifyProcess, isAlive, type ProcessIdentity, pollUntil } from '../process-fence.ts';
@@ -101,10 +101,14 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<Process
   child.stdin?.on('error', () => {}).end('\n');
   const error = await Promise.race([isReady, failure]);
   clearTimeout(timer);
-  const found = error ? failed(error) : outcomeOf(() => identifyProcess(pid ?? 0));
-  if (found.ok && found.value !== null) return found.value;
-  child.kill('SIGKILL');
-  throw found.ok ? notStarted(runDirectory) : found.error;
+  try {
+    const found = error ? null : identifyProcess(pid ?? 0);
+    if (found === null) throw error ?? notStarted(runDirectory);
+    return found;
+  } catch (cause) {
+    child.kill('SIGKILL');
+    throw cause;
+  }
 }
 
 function notStarted(runDirectory: string): DwcpError {

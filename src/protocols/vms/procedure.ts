@@ -56,6 +56,8 @@ export interface HostKnowledge {
   readonly hasProcess: (vm: string) => boolean;
   /** This host is starting or adopting the VM. */
   readonly isOpening: (vm: string) => boolean;
+  /** A migration of the VM is under way on this host, whatever the log says by now. */
+  readonly isMigrating: (vm: string) => boolean;
   /** Whether the VM has a definition, even one that this release cannot read. */
   readonly isDefined: (vm: string) => boolean;
   /** Null if the VM has no definition that this release can read. */
@@ -247,8 +249,12 @@ export abstract class Procedure<Phase extends string, Result> implements VmCore<
     this.#phases = new Phases(new.target.name, transitions, 'new');
   }
 
+  protected get phase(): Phase | 'new' | 'ended' {
+    return this.#phases.current;
+  }
+
   step(input: VmInput): VmEffects<Result> {
-    const phase = this.#phases.current;
+    const { phase } = this;
     assert(phase !== 'ended', 'a procedure that has ended gets no input');
     if (input.type !== 'failed') return this.advance(phase, input);
     const isOvertaken = this.#isWritingDefinition && input.error.code === 'ERR_DWCP_USAGE';

@@ -39,14 +39,13 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   #proof: FenceProof | null = null;
   /** Set while peers are asked to fence, because this host's own command has failed. */
   #help: { readonly failure: DwcpError; readonly unasked: string[] } | null = null;
-  #isFencing = false;
 
   constructor(vm: string, known: HostKnowledge) {
     super(vm, known, TAKEOVER);
   }
 
   override step(input: VmInput): VmEffects<void> {
-    if (input.type !== 'failed' || !this.#isFencing) return super.step(input);
+    if (input.type !== 'failed' || this.phase !== 'fencing') return super.step(input);
     const { self, log, isLinked } = this.known;
     if (input.error.code === COMMAND_FAILED && trustsPeers(this.known)) {
       const hosts = log()
@@ -63,7 +62,6 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   }
 
   protected advance(phase: TakeoverPhase | 'new', input: VmInput): VmEffects<void> {
-    this.#isFencing = phase === 'checking';
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
@@ -125,9 +123,9 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
    * the VM: taking ownership would revive that process, whose memory is older than the disks.
    */
   #spec(): Outcome<StoredSpec> {
-    const { self, hasProcess, bootSpec, domains } = this.known;
+    const { self, hasProcess, bootSpec, isMigrating } = this.known;
     if (isStopping(this.vm, this.known)) return failed(notWanted(this.vm));
-    const mayBeHere = hasProcess(this.vm) || domains.isMigrating(this.vm);
+    const mayBeHere = hasProcess(this.vm) || isMigrating(this.vm);
     return mayBeHere ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
   }
 }

@@ -229,7 +229,7 @@ test('a VM that did not resume after its migration is shown by its destination',
   assert.ok(log.apply({ type: 'prepare', ...migration, from: 'b', to: 'a' }).ok);
   assert.ok(log.apply({ type: 'commit', ...migration, host: 'a' }).ok);
   assert.match(waitsFor(scene), /no process on a .* whether b has a frozen copy/);
-  t.mock.method(scene.known.domains, 'isMigrating', () => true);
+  t.mock.method(scene.known, 'isMigrating', () => true);
   assert.equal(waitsFor(scene), '');
 });
 

@@ -49,7 +49,6 @@ export class Scene {
       vmOf: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
       adopterOf: () => this.adopter,
       isStarting: (vm) => this.starting.includes(vm),
-      isMigrating: () => false,
     },
     log: () => this.log,
     group: () => {
@@ -71,6 +70,7 @@ export class Scene {
     bootId: 'now',
     pendingEnds: () => this.pendingEnds,
     isOpening: () => false,
+    isMigrating: () => false,
     hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
     specOf: (vm) => this.domains.get(vm)?.spec ?? null,

@@ -51,7 +51,6 @@ export class HostDomains {
       vmOf: (uuid) => this.all().find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
       adopterOf: (uuid) => this.hookList.adopterOf(uuid),
       isStarting: (vm) => this.#starting.has(vm),
-      isMigrating: (vm) => parts.adoption.isMigrating(vm),
     };
   }
 

@@ -117,7 +117,7 @@ class Watch {
     const home = spec && domains.homeOf(vm, spec);
     const entry = ownership.get(vm);
     const isHere = [home, entry?.owner].includes(known.self) || known.hasProcess(vm);
-    if (isHere || entry?.migration || domains.known.isMigrating(vm)) return null;
+    if (isHere || entry?.migration || known.isMigrating(vm)) return null;
     return `${home} ${ownership.history(vm)?.lastEpoch}`;
   }
 

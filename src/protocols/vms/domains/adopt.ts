@@ -223,7 +223,7 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
     const logged = this.known.domains.get(vm);
     const entry = known.log().get(vm);
     const host = entry?.owner ?? (logged && homeOf(logged.spec, known.log().histories.get(vm)));
-    if (entry?.migration || this.known.domains.isMigrating(vm)) {
+    if (entry?.migration || this.known.isMigrating(vm)) {
       const hint = 'Wait until the migration has ended, or cancel it.';
       return this.fail(new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is migrating`, { hint }));
     }

@@ -16,8 +16,6 @@ export interface DomainKnowledge {
   readonly adopterOf: (uuid: string) => string | null;
   /** This agent has asked libvirt to start the domain, and waits for the answer. */
   readonly isStarting: (vm: string) => boolean;
-  /** A migration of the VM is under way on this host, whatever the log says by now. */
-  readonly isMigrating: (vm: string) => boolean;
 }
 
 export type DomainAction =

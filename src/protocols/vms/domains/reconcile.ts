@@ -66,9 +66,7 @@ export class Reconcile extends Procedure<Phase, void> {
   }
 
   #isMigrating(): boolean {
-    return (
-      this.known.domains.isMigrating(this.vm) || Boolean(this.known.log().get(this.vm)?.migration)
-    );
+    return this.known.isMigrating(this.vm) || Boolean(this.known.log().get(this.vm)?.migration);
   }
 
   /** A domain that was deleted and created again usually has the old one's disks and addresses. */

@@ -104,7 +104,7 @@ function whyNeverRan({ vm, owner, epoch, by }: VmOwnership, known: HostKnowledge
   if (by.type === 'claimed' && by.operator === 'fencing')
     return `its failover to ${owner} has not finished; if that lasts: dwcp vm start ${shellQuote(vm)}`;
   // Only the destination can tell this from a switchover that is under way.
-  if (by.type === 'migrated' && owner === known.self && !known.domains.isMigrating(vm))
+  if (by.type === 'migrated' && owner === known.self && !known.isMigrating(vm))
     return `it has no process on ${owner} after its migration; see whether ${by.from} has a frozen copy: dwcp vm list --all`;
   return null;
 }
