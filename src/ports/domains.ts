@@ -129,6 +129,8 @@ export interface LocalLibvirt {
   setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
   /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
   readonly declareShared?: ((name: string, sharedDisks: readonly string[]) => void) | undefined;
+  /** Ends what an earlier agent left of an incoming domain, if its record has become readable. */
+  reviewOrphans(): void;
   /** Why this host would not start a domain from the log's definition, or null. */
   check(name: string, spec: DomainSpec): DwcpError | null;
   /** Fails if this host lacks what `start` would need. Completes with what it may lack. */

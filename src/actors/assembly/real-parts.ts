@@ -63,6 +63,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
       domains: realLocalLibvirt(accepted, {
         ...domainHost,
         declareShared: (name, sharedDisks) => libvirt.declareShared(name, sharedDisks),
+        reviewOrphans: () => libvirt.reviewOrphans(),
         attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
       }),
     }),

@@ -9,7 +9,7 @@ import type {
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, DomainNote, DomainReference } from '../../ports/libvirt/host.ts';
+import type { DomainHost, DomainReference } from '../../ports/libvirt/host.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
@@ -24,7 +24,7 @@ import { DomainGuest } from './guest.ts';
 import { type AdmittedDomain, prepareDomain, refuseRunning } from './incoming.ts';
 import { changeNote, endJob } from './job.ts';
 import { confirmingMetadata } from './metadata.ts';
-import { remove } from './removal.ts';
+import { DomainOrphans } from './orphans.ts';
 import { acceptSnapshots } from './snapshots.ts';
 
 export interface AttachOptions {
@@ -37,10 +37,12 @@ export class LibvirtHypervisor implements Hypervisor {
   readonly kind = 'libvirt';
   readonly #host: DomainHost;
   readonly #ram: RamArrivals;
+  readonly #orphans: DomainOrphans;
 
   constructor(host: DomainHost) {
     this.#host = host;
     this.#ram = new RamArrivals(host);
+    this.#orphans = new DomainOrphans(host);
   }
 
   /** Takes over an active domain, and leaves its state as it is. */
@@ -78,7 +80,11 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
-    runSteps(this.#host.clock, this.#removeOrphans(keep), done);
+    runSteps(this.#host.clock, this.#orphans.removeAll(keep), done);
+  }
+
+  reviewOrphans(): void {
+    this.#orphans.review();
   }
 
   *#attach({ name, sharedDisks = [] }: AttachOptions): Steps<Guest> {
@@ -153,28 +159,4 @@ export class LibvirtHypervisor implements Hypervisor {
     };
     return { live: admit(xml), definition: admit(definition) };
   }
-
-  *#removeOrphans(keep: ReadonlySet<string>): Steps<readonly string[]> {
-    const host = this.#host;
-    const removed: string[] = [];
-    for (const note of host.notes.all()) {
-      const qemu = host.findQemu(note.name, note.uuid);
-      if (qemu === null) {
-        // Only the log can tell whether the domain has left. If not, it may have saved memory here.
-        yield* endJob(host, note.name, null);
-        host.notes.remove(note.name);
-        continue;
-      }
-      const reference = referenceOf(note, qemu, 0);
-      if (keep.has(reference.socketPath) || !isUnfinished(note)) continue;
-      removed.push(reference.socketPath);
-      yield* remove(new Domain(host, reference));
-    }
-    return removed;
-  }
-}
-
-/** An incoming domain that has certainly never run. */
-function isUnfinished({ incoming }: DomainNote): boolean {
-  return incoming?.isFinishing === false;
 }

@@ -32,7 +32,8 @@ export interface OverlaySearch {
   search(name: string, disks: readonly string[]): void;
 }
 
-export interface LocalLibvirtParts extends Pick<LocalLibvirt, 'declareShared' | 'activeDomains'> {
+export interface LocalLibvirtParts
+  extends Pick<LocalLibvirt, 'declareShared' | 'activeDomains' | 'reviewOrphans'> {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
@@ -60,6 +61,7 @@ export class HostLibvirt implements LocalLibvirt {
   readonly hook: DomainHook;
   readonly isPresent: () => boolean;
   readonly declareShared: LocalLibvirt['declareShared'];
+  readonly reviewOrphans: () => void;
   readonly #parts: LocalLibvirtParts;
 
   constructor(parts: LocalLibvirtParts) {
@@ -67,6 +69,7 @@ export class HostLibvirt implements LocalLibvirt {
     this.hook = parts.hook;
     this.declareShared = parts.declareShared;
     this.isPresent = parts.isPresent;
+    this.reviewOrphans = parts.reviewOrphans;
   }
 
   list(done: Completion<readonly DomainId[]>): void {

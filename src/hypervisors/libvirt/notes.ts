@@ -13,14 +13,22 @@ const schema: z.ZodType<DomainNote> = z.looseObject({ name: z.string(), uuid: z.
 export function notesIn(files: RecordFiles, directory: string): DomainNotes {
   /** A note that becomes unreadable must not make this agent forget a migration. */
   const lastSeen = new Map<string, DomainNote>();
+  const missedPaths = new Set<string>();
   const pathOf = (name: string): string => join(directory, `${fileNameOf(name)}.json`);
   const examine = (path: string): RecordRead<DomainNote> =>
     readRecordFile(files, path, (text) => schema.parse(JSON.parse(text)));
+  const collect = (path: string): DomainNote | readonly [] => {
+    const read = examine(path);
+    if (read.type === 'unreadable') missedPaths.add(path);
+    else missedPaths.delete(path);
+    return ifPresent(read) ?? [];
+  };
   return {
     all: () =>
       listRecordFiles(files, directory)
         .filter((file) => file.endsWith('.json'))
-        .flatMap((file) => ifPresent(examine(join(directory, file))) ?? []),
+        .flatMap((file) => collect(join(directory, file))),
+    missed: () => [...missedPaths].flatMap(collect),
     read: (name) => {
       const read = examine(pathOf(name));
       if (read.type === 'present') lastSeen.set(name, read.value);
@@ -35,6 +43,7 @@ export function notesIn(files: RecordFiles, directory: string): DomainNotes {
       files.makeDirectory(directory);
       files.write(pathOf(note.name), JSON.stringify(note));
       lastSeen.set(note.name, note);
+      missedPaths.delete(pathOf(note.name));
     },
     remove: (name) => {
       files.remove(pathOf(name));

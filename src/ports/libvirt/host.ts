@@ -110,6 +110,8 @@ export interface IncomingNote {
 /** Notes outlive the agent, but need not outlive the host. */
 export interface DomainNotes {
   all(): readonly DomainNote[];
+  /** The notes that `all` could not read, each once: when it is readable, unless it was replaced. */
+  missed(): readonly DomainNote[];
   read(name: string): DomainNote | null;
   /** Why a note that exists cannot be read, or null. */
   problemWith(name: string): DwcpError | null;

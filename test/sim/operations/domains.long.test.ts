@@ -6,8 +6,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { libvirtLeftover } from '../../../sim/checkers/operations/domains.ts';
+import { storageOf } from '../../../sim/hypervisor/disk/storage.ts';
 import { SimConnection } from '../../../sim/hypervisor/libvirt/connection.ts';
 import { Keepers } from '../../../sim/hypervisor/libvirt/keepers.ts';
+import { dataDirOf } from '../../../sim/hypervisor/record-files.ts';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
@@ -18,6 +20,7 @@ import { virshResume, virshStart } from '../../../sim/operations/tasks/virsh.ts'
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
+import { DomainOrphans } from '../../../src/hypervisors/libvirt/orphans.ts';
 import { element, formatXml } from '../../../src/protocols/libvirt/xml.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
 import { succeeded } from '../../../src/util/errors.ts';
@@ -114,6 +117,21 @@ describe('a domain in the scenario operations', () => {
         return start.call(this, { ...client, holders: new Set<number | 'agent'>() });
       };
     proves(story, /^libvirtd-answers: /, [Keepers.prototype, 'start', holdsNothing]);
+  });
+
+  it('is cleaned up at its destination, once a record that was unreadable at a restart can be read', () => {
+    const story: Story = function* (scene) {
+      const { site, op, vm, other } = scene;
+      const { failing } = storageOf(other).records;
+      yield* migration('prepare answered', () => {
+        site.machine(other).stopAgent(500_000);
+        failing.add(`${dataDirOf(other)}/domains/${vm.name}.json`);
+      })(scene);
+      yield* op.sleep(5);
+      failing.clear();
+      yield* op.sleep(5);
+    };
+    proves(story, /a keeper lives/, [DomainOrphans.prototype, 'review', () => () => {}]);
   });
 
   it('has its snapshots wherever it runs, after either agent died in a migration', () => {

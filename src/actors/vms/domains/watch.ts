@@ -84,6 +84,7 @@ class Watch {
   #look(context: Context): void {
     const { ownership, domains, libvirt, known, run } = this.#parts;
     lookLater(context);
+    context.effect(() => libvirt.reviewOrphans());
     if (ownership.hasCaughtUp?.() === false) return;
     const all = domains.all();
     const uuids = all.map(([, { spec }]) => spec.uuid);

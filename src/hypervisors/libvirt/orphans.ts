@@ -1,0 +1,45 @@
+/** Ends the incoming QEMUs that an earlier agent left behind, and that no record refers to. */
+import type { DomainHost, DomainNote } from '../../ports/libvirt/host.ts';
+import { runSteps, type Steps } from '../../util/steps.ts';
+import { Domain, referenceOf } from './domain.ts';
+import { endJob } from './job.ts';
+import { remove } from './removal.ts';
+
+export class DomainOrphans {
+  readonly #host: DomainHost;
+  #keep: ReadonlySet<string> = new Set();
+
+  constructor(host: DomainHost) {
+    this.#host = host;
+  }
+
+  /** Runs as the agent starts. Returns the socket paths of the QEMUs that it ended. */
+  *removeAll(keep: ReadonlySet<string>): Steps<readonly string[]> {
+    this.#keep = keep;
+    const removed: string[] = [];
+    for (const note of this.#host.notes.all()) removed.push(...(yield* this.#removeIfOrphan(note)));
+    return removed;
+  }
+
+  /** Catches up on the domains whose notes were unreadable at the start. */
+  review(): void {
+    const { notes, clock } = this.#host;
+    for (const note of notes.missed()) runSteps(clock, this.#removeIfOrphan(note), () => {});
+  }
+
+  *#removeIfOrphan(note: DomainNote): Steps<readonly string[]> {
+    const host = this.#host;
+    const qemu = host.findQemu(note.name, note.uuid);
+    if (qemu === null) {
+      // Only the log can tell whether the domain has left. If not, it may have saved memory here.
+      yield* endJob(host, note.name, null);
+      host.notes.remove(note.name);
+      return [];
+    }
+    const reference = referenceOf(note, qemu, 0);
+    const hasNeverRun = note.incoming?.isFinishing === false;
+    if (this.#keep.has(reference.socketPath) || !hasNeverRun) return [];
+    yield* remove(new Domain(host, reference));
+    return [reference.socketPath];
+  }
+}
