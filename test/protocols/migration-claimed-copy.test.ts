@@ -85,6 +85,18 @@ test('nobody is asked about a copy that died with its host, so its migration end
   assert.equal(source.phase, 'finished');
 });
 
+test('nobody is asked about a copy that exits before or after the claim', () => {
+  const exit = { type: 'copyGone' } as const;
+  assert.equal(sourceAfter(COMMITTED, exit, CLAIMED).phase, 'unfencing');
+  const waiting = sourceAfter(COMMITTED, CLAIMED);
+  assert.equal(waiting.copy, 'undecided');
+  assert.ok(waiting.step({ ...exit, nowUs: 0 }).some(({ type }) => type === 'propose'));
+  const by = { type: 'claimed', operator: 'ada', from: 'b' } as const;
+  const claim = succeeded({ ok: true, vm: { ...entry, owner: 'a', epoch: 3, by } } as const);
+  waiting.step({ type: 'proposed', token: 'abort', outcome: claim, nowUs: 0 });
+  assert.equal(waiting.phase, 'unfencing');
+});
+
 test('a post-copy whose source process is gone ends, even if nobody knows whether the VM is whole', () => {
   const source = restoredSource(true, true);
   const step = (input: SourceInput) => source.step({ ...input, nowUs: 0 });

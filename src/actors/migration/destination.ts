@@ -99,6 +99,7 @@ export class DestinationSession {
         return this.#applied(message.vm, context);
       case 'cutover':
       case 'discardCopy':
+      case 'copyGone':
       case 'claimed':
         // These affect only source sessions. Whether an incoming VM may run is decided by the
         // migration's commit entry in the replicated log.

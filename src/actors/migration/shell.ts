@@ -40,6 +40,8 @@ export type SessionCommand =
   | { readonly type: 'applied'; readonly vm: VmOwnership | null }
   /** An operator asked to kill the frozen source VM of a migration that has already committed. */
   | { readonly type: 'discardCopy' }
+  /** The source VM's process has exited. */
+  | { readonly type: 'copyGone' }
   /** An operator forcibly made this host the VM's owner, with `dwcp vm claim`. */
   | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean };
 

@@ -129,6 +129,7 @@ export class SourceSession {
         return this.#step({ type: 'cutover' }, context);
       case 'applied':
       case 'discardCopy':
+      case 'copyGone':
       case 'claimed':
         return this.#step(message, context);
       case 'input':

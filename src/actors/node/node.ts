@@ -207,6 +207,7 @@ export class NodeState {
         return this.#operations.resumeGuest(message.guestName, context);
       case 'guestExited':
         this.#guests.receive(message, context);
+        this.#claims.guestExited(message.guest.reference.name);
         return this.#holds.guestExited(message.guest.reference.name);
       case 'noted':
       case 'released':

@@ -43,6 +43,7 @@ import {
   applied,
   ask,
   claimed,
+  copyGone,
   doubt,
   foundRunning,
   historyChanged,
@@ -233,6 +234,8 @@ function take(state: SourceState, input: SourceInput): void {
     case 'claimed':
       state.mayResume ||= input.resumeCopy === true;
       return claimed(state, input.operator);
+    case 'copyGone':
+      return copyGone(state);
     case 'foundRunning':
       return foundRunning(state);
     case 'history':

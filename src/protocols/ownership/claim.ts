@@ -80,3 +80,8 @@ export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
   if (from !== null || absent === null || absent === self || absent === owner) return null;
   return answers(absent) ? null : { type: 'ambiguous', absent };
 }
+
+/** Whether only the operator can say if this copy may be resumed. */
+export function isCopyInDoubt(copy: FrozenCopy | null): boolean {
+  return copy === 'unknown' || copy === 'abandoned' || copy === 'undecided';
+}

@@ -9,6 +9,7 @@ import {
   type ClaimRefusal,
   claimRefusal,
   type FrozenCopy,
+  isCopyInDoubt,
 } from '../ownership/claim.ts';
 import type { VmHistory } from '../ownership/history/types.ts';
 import type {
@@ -216,8 +217,7 @@ export class Claim {
   #fateOf(copy: FrozenCopy | null, epoch: number): CopyFate {
     const hasRunElsewhere = copy !== null && this.#known.history()?.ranEpoch === epoch - 1;
     if (this.#known.guest() === undefined || copy === 'outdated' || hasRunElsewhere) return 'none';
-    const isUnknown = copy === 'unknown' || copy === 'abandoned' || copy === 'undecided';
-    return isUnknown && this.#request.choice !== 'resume' ? 'undecided' : 'resumed';
+    return isCopyInDoubt(copy) && this.#request.choice !== 'resume' ? 'undecided' : 'resumed';
   }
 
   /** The outgoing migration on this host that gave the VM to its owner, if any. */

@@ -5,6 +5,7 @@
  */
 import type { ClaimReceipt } from '../../../api.ts';
 import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
+import { isCopyInDoubt } from '../../../protocols/ownership/claim.ts';
 import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
 import {
   Claim,
@@ -72,6 +73,14 @@ export class Claims {
       case 'reviewClaims':
         for (const command of [...this.#open.keys()]) this.#step(command, review, context);
     }
+  }
+
+  /** Keeps a migration from asking the operator about a copy that no longer exists. */
+  guestExited(vm: string): void {
+    const { guests, sessions } = this.#parts;
+    const source = sessions.sourceOf(vm);
+    if (guests.get(vm)?.isGone && isCopyInDoubt(source?.copy?.() ?? null))
+      source?.ref.tell({ type: 'copyGone' });
   }
 
   #newClaim({ guestName: vm, operator, terms = {} }: ClaimCommand, nowUs: number): Claim {

@@ -18,8 +18,9 @@ export function needsChoice({
   options,
   mayResume,
   hasNeverRunThere,
+  isCopyGone,
 }: SourceState): boolean {
-  if (history === null || mayResume || hasNeverRunThere || options.isGone) return false;
+  if (history === null || mayResume || hasNeverRunThere || isCopyGone) return false;
   const hasResumedHere = history.ranEpoch > options.terms.epoch;
   const hasDisks =
     history.unreportedOn !== null || history.images.some(({ drive }) => drive !== null);

@@ -40,6 +40,12 @@ export function foundRunning(state: SourceState): void {
   if (state.isAwaitingChoice) ask(state);
 }
 
+/** Nor has the operator anything to choose about a process that has exited. */
+export function copyGone(state: SourceState): void {
+  state.isCopyGone = true;
+  if (state.isAwaitingChoice) ask(state);
+}
+
 /**
  * Handles a failure after the destination was told that the VM is frozen. The destination may have
  * committed, so the source must not resume the VM. It proposes an abort instead, and the log's
@@ -87,8 +93,7 @@ export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswe
   const { epoch } = state.options.terms;
   if (isRecovered(vm) && !state.peerResumed) {
     // The log may have lost the commit, so only the operator can know that this copy is current.
-    const isDecided =
-      state.mayResume || state.options.isGone || state.history?.ranEpoch === vm.epoch;
+    const isDecided = state.mayResume || state.isCopyGone || state.history?.ranEpoch === vm.epoch;
     return isDecided ? claimed(state, 'an operator') : awaitChoice(state);
   }
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {

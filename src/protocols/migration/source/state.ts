@@ -198,6 +198,8 @@ export class SourceState {
   isAwaitingChoice = false;
   /** The operator stated that the VM never ran at the destination, so the source may resume it. */
   mayResume = false;
+  /** The VM's process on this host has exited, so there is nothing to resume. */
+  isCopyGone: boolean;
 
   // Post-copy
   isPostcopy: boolean;
@@ -221,6 +223,7 @@ export class SourceState {
     this.options = options;
     this.linkIsUp = options.linkIsUp;
     this.history = options.history ?? null;
+    this.isCopyGone = options.isGone ?? false;
     this.isPostcopy = options.isPostcopy ?? false;
     this.peerResumed = options.isOutdated ?? false;
     this.outdatedRecord = this.peerResumed ? 'written' : 'none';

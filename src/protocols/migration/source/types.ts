@@ -157,6 +157,8 @@ export type SourceInput =
    * committed, and the VM may already have run at the destination.
    */
   | { readonly type: 'discardCopy' }
+  /** The VM's process on this host has exited. */
+  | { readonly type: 'copyGone' }
   /** A restarted agent has found the VM running, although its record says that it is frozen. */
   | { readonly type: 'foundRunning' }
   /** An operator's `dwcp vm claim` has taken effect, and makes this host the owner. */
