@@ -61,6 +61,8 @@ export class Site {
   readonly damaged: Set<SimHost> = new Set();
   /** The VMs of which an operator has deleted a damaged image record. */
   readonly unrecordedDisks: Set<string> = new Set();
+  /** The QEMUs whose record of who paused them was damaged. The manual says to resume them by hand. */
+  readonly unknownPauses: WeakSet<object> = new WeakSet();
   /** Hosts whose next VM fails to boot. */
   readonly failingBoots: Set<SimHost> = new Set();
   /** True while no faults are injected: before and after the fault phase. */

@@ -24,7 +24,8 @@ export function resume(op: Operator, vm: string): void {
   const history = op.site.agents.log.vm(vm);
   const [copy, ...others] = op.site.copies.of(vm);
   const qemu = copy?.process;
-  if (!history.isPausedByOperator || !(qemu instanceof SimQemu) || others.length > 0) return;
+  if (!(qemu instanceof SimQemu) || others.length > 0) return;
+  if (!history.isPausedByOperator && !op.site.unknownPauses.has(qemu)) return;
   const status = op.listed(qemu.simHost, vm);
   if (status?.state !== 'paused' || status.migrationId !== null || qemu.isFrozen) return;
   history.isPausedByOperator = false;

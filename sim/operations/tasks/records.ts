@@ -23,6 +23,8 @@ export function* damageRecord(op: Operator, entry: CatalogVm): Script {
   if (path === undefined) return;
   if (op.chance(50)) records.failing.add(path);
   else records.texts.set(path, '');
+  for (const { process } of site.copies.on(host))
+    if (path === `${runRecordsOf(process).directory}/standing`) site.unknownPauses.add(process);
   site.damaged.add(host);
   site.world.sometimes(`a record in ${path.split('/')[3]} was damaged`);
   let isDeleted = false;
