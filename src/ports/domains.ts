@@ -115,6 +115,8 @@ export interface DomainHook {
 export interface LocalLibvirt {
   readonly hook: DomainHook;
   isPresent(): boolean;
+  /** False only if the domain certainly has no QEMU here. It does not ask libvirtd. */
+  mayRun(name: string): boolean;
   list(done: Completion<readonly DomainId[]>): void;
   /**
    * The domains that have a QEMU. A disk to which one of `paths` leads is named by that path. It does

@@ -30,6 +30,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     activeDomains: (_paths, done) => guests.answer(done, () => succeeded(activeDomains(machine))),
     reviewOrphans: () => hypervisor.reviewOrphans(),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
+    findQemu: host.findQemu,
     findUnmet: host.findUnmet,
     checkXml: host.checkXml,
     checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),

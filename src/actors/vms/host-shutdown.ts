@@ -25,6 +25,8 @@ export interface ShutdownParts extends Pick<FencingParts, 'warn'> {
   readonly node: ActorRef<NodeMessage>;
   readonly adoption: Adoption;
   readonly ownership: Ownership;
+  /** This host's domains that may have a QEMU, whether or not the agent has taken them over yet. */
+  readonly runningDomains: () => readonly string[];
   readonly placement: SpawnedPlacement;
 }
 
@@ -90,7 +92,8 @@ class ShutdownActor {
         state: state === 'running' || state === 'paused' ? state : 'other',
       }),
     );
-    const others = [...view.silent.keys(), ...adoption.opening].map(
+    const unseen = this.#parts.runningDomains().filter((name) => !view.guests.has(name));
+    const others = [...view.silent.keys(), ...adoption.opening, ...unseen].map(
       (name): LocalVm => ({ name, state: 'other' }),
     );
     const migrations = view.openMigrations().map(({ migrationId, guest, side }): OpenMigration => {

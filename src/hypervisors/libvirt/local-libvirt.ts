@@ -17,6 +17,7 @@ import {
   type LibvirtDaemon,
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
+import type { DomainHost } from '../../ports/libvirt/host.ts';
 import type { FindUnmet } from '../../ports/vmm/needs.ts';
 import { writtenFiles } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
@@ -38,6 +39,7 @@ export interface LocalLibvirtParts
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
   readonly findUnmet: FindUnmet;
+  readonly findQemu: DomainHost['findQemu'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;
@@ -70,6 +72,11 @@ export class HostLibvirt implements LocalLibvirt {
     this.declareShared = parts.declareShared;
     this.isPresent = parts.isPresent;
     this.reviewOrphans = parts.reviewOrphans;
+  }
+
+  mayRun(name: string): boolean {
+    const found = attempt(() => this.#parts.findQemu(name));
+    return !found.ok || found.value !== null;
   }
 
   list(done: Completion<readonly DomainId[]>): void {

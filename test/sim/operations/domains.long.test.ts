@@ -19,6 +19,7 @@ import type { Site } from '../../../sim/operations/site/site.ts';
 import { virshResume, virshStart } from '../../../sim/operations/tasks/virsh.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
+import { HostDomains } from '../../../src/actors/vms/domains/domains.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
 import { DomainOrphans } from '../../../src/hypervisors/libvirt/orphans.ts';
 import { element, formatXml } from '../../../src/protocols/libvirt/xml.ts';
@@ -132,6 +133,27 @@ describe('a domain in the scenario operations', () => {
       yield* op.sleep(5);
     };
     proves(story, /a keeper lives/, [DomainOrphans.prototype, 'review', () => () => {}]);
+  });
+
+  it("delays its host's shutdown, although the agent died before it saw the domain start", () => {
+    const story: Story = function* ({ site, op, vm, owner }) {
+      yield* op.run(owner, { type: 'stop', vm: vm.name, force: true });
+      site.journal.on('copyStarted', (host) => {
+        host.after(0, 'fault', () => site.machine(host).stopAgent(500_000));
+      });
+      yield* op.run(owner, { type: 'start', vm: vm.name, host: owner.name });
+      while (site.agents.node(owner) === null) yield* op.sleep(0.01);
+      for (let asked = 0; asked < 8; asked += 1) {
+        yield* op.run(owner, { type: 'prepareShutdown', isPowerOff: false });
+        yield* op.sleep(0.25);
+      }
+      site.world.violate('story', 'passed');
+    };
+    proves(story, /^shutdowns: .* still runs/, [
+      HostDomains.prototype,
+      'runningHere',
+      () => () => [],
+    ]);
   });
 
   it('has its snapshots wherever it runs, after either agent died in a migration', () => {

@@ -61,6 +61,14 @@ export class HostDomains {
     });
   }
 
+  /** The domains that `self` owns, and that may have a QEMU here. */
+  runningHere(self: string): readonly string[] {
+    const { ownership, ports } = this.#parts;
+    return this.all()
+      .map(([vm]) => vm)
+      .filter((vm) => ownership.get(vm)?.owner === self && ports.domains?.mayRun(vm));
+  }
+
   list(): readonly DefinedDomain[] {
     return this.all().flatMap(([vm, { spec, autostart }]) => {
       const { kind, uuid, sharedDisks, xml } = spec;
