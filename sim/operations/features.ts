@@ -39,7 +39,7 @@ const SHARES = {
   /** Hosts announce their shutdowns, and their mounts come up late. */
   reboots: 25,
   evacuatesAtShutdown: 40,
-  /** A quorum is lost for good, and the cluster is recovered by force. */
+  /** A quorum is permanently lost, and the cluster is recovered by force. */
   disaster: 25,
   /** The run ends with a restored backup. */
   backups: 15,

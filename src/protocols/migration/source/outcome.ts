@@ -40,7 +40,7 @@ export function foundRunning(state: SourceState): void {
   if (state.isAwaitingChoice) ask(state);
 }
 
-/** Nor has the operator anything to choose about a process that has exited. */
+/** The frozen process has exited, so the operator no longer has to resume or discard it. */
 export function copyGone(state: SourceState): void {
   state.isCopyGone = true;
   if (state.isAwaitingChoice) ask(state);

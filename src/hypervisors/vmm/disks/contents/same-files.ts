@@ -71,12 +71,12 @@ function refusal({ file, use, user, isDeclared, openAs }: NamedFile, verdict: Ve
   const copy =
     use === 'boot' ? '' : ' A disk that is not declared shared can go along: --disks auto.';
   // A volume of shared storage may be in use on any host, so nothing is to be written over it.
-  const mend = isDeclared
+  const remedy = isDeclared
     ? 'Mount or attach the same storage there.'
     : "Put the source's file there, unless a VM of the destination uses the present one.";
   const hint =
     openAs === null
-      ? `${mend}${copy}`
+      ? `${remedy}${copy}`
       : `Keep the VM running: the file was removed or replaced, and its QEMU may have the only copy. The source can read it as ${openAs}; put that on the destination, unless a VM uses a newer file of that name.${copy}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `${name} ${state} on the destination`, { hint });
 }
