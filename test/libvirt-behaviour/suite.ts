@@ -39,7 +39,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
     async (move, { source, destination }) => {
       const { domain } = move;
       for (const libvirt of [move.near, move.far]) {
-        await move.ask<ProcessId>((done) => libvirt.keep(done));
+        await move.ask<ProcessId>((done) => libvirt.keep(domain.name, done));
         libvirt.close();
       }
       await move.fixture.settle();

@@ -202,10 +202,10 @@ export class SimConnection implements LibvirtConnection {
     this.#call('watch', done, (reply) => reply(DONE));
   }
 
-  keep(done: Completion<ProcessId>): void {
+  keep(label: string, done: Completion<ProcessId>): void {
     const kept = this.#isClosed
       ? failed<never>(ended())
-      : succeeded(this.#keepers.start(this.#client));
+      : succeeded(this.#keepers.start(this.#client, label));
     this.#toAgent(() => done(kept));
   }
 

@@ -82,6 +82,8 @@ export class LibvirtMachine {
         this.#qemus.set(qemu.pid, qemu);
         return { pid: qemu.pid, startTicks: qemu.instance };
       },
+      keeperLabel: (name) => name,
+      findKeepers: (label) => keepers.find(label),
       process: ({ pid }) => this.#process(pid),
       later: (work) => guests.later(TURN_US, work),
     };

@@ -8,6 +8,7 @@ const FIRST_PID = 1_000_000;
 export class Keepers {
   /** By pid. */
   readonly living: Map<number, Client> = new Map();
+  readonly #labels = new Map<number, string>();
   readonly #daemon: SimLibvirtd;
   #nextPid = FIRST_PID;
 
@@ -15,17 +16,23 @@ export class Keepers {
     this.#daemon = daemon;
   }
 
-  start(client: Client): ProcessId {
+  start(client: Client, label: string): ProcessId {
     const pid = this.#nextPid;
     this.#nextPid += 1;
     this.living.set(pid, client);
+    this.#labels.set(pid, label);
     client.holders.add(pid);
     return { pid, startTicks: 0 };
+  }
+
+  find(label: string): readonly ProcessId[] {
+    return [...this.#labels].flatMap(([pid, its]) => (its === label ? { pid, startTicks: 0 } : []));
   }
 
   kill(pid: number): void {
     const client = this.living.get(pid);
     this.living.delete(pid);
+    this.#labels.delete(pid);
     if (client !== undefined) this.#daemon.release(client, pid);
   }
 

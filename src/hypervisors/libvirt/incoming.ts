@@ -43,7 +43,7 @@ import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
-import { endJob, Job } from './job.ts';
+import { endAllJobs, endJob, Job } from './job.ts';
 import { confirmingMetadata, receiveMetadata } from './metadata.ts';
 import { jobLost } from './run-state.ts';
 
@@ -77,7 +77,7 @@ export function* prepareDomain(
   const cookie = allowedCookie(theirs);
   // Another domain of this name may have started while the disks were being prepared.
   refuseRunning(host, name);
-  yield* endJob(host, name, null);
+  yield* endAllJobs(host, name);
   const id = { name, uuid };
   const incoming = { definition: formatXml(definition), isFinishing: false };
   const job = yield* Job.open(host, id, {

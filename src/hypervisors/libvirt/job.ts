@@ -9,14 +9,16 @@ export class Job {
   /** Set once libvirtd has closed the connection, and so has lost the job. */
   loss: DwcpError | null = null;
   onLost: (error: DwcpError) => void = () => {};
+  readonly #label: string;
   #isStartingKeeper = false;
   #isEnded = false;
 
   /** Opens the connection and starts its keeper. Both are noted, with `role`, before any phase. */
   static *open(host: DomainHost, domain: DomainId, role: Partial<DomainNote>): Steps<Job> {
-    const job = new Job(yield* call<LibvirtConnection>((done) => host.daemon.connect(done)));
+    const label = host.keeperLabel(domain.name);
+    const job = new Job(yield* call<LibvirtConnection>((done) => host.daemon.connect(done)), label);
     try {
-      const keeper = yield* call<ProcessId>((done) => job.connection.keep(done));
+      const keeper = yield* call<ProcessId>((done) => job.connection.keep(label, done));
       const noted = attempt(() => changeNote(host, domain, { ...role, keeper }));
       if (noted.ok) return job;
       yield* call<void>((done) => host.process(keeper).kill(done));
@@ -27,7 +29,8 @@ export class Job {
     }
   }
 
-  private constructor(connection: LibvirtConnection) {
+  private constructor(connection: LibvirtConnection, label: string) {
+    this.#label = label;
     this.connection = connection;
     connection.onClose((error) => {
       this.loss = error;
@@ -41,7 +44,7 @@ export class Job {
     if (this.#isStartingKeeper || this.#isEnded || this.loss !== null) return;
     if (dead === undefined || host.process(dead).isAlive()) return;
     this.#isStartingKeeper = true;
-    this.connection.keep((started) => {
+    this.connection.keep(this.#label, (started) => {
       this.#isStartingKeeper = false;
       if (!started.ok) return;
       const keeper = started.value;
@@ -61,6 +64,20 @@ export function* endJob(host: DomainHost, name: string, job: Job | null): Steps<
   job?.end();
   const keeper = host.notes.read(name)?.keeper;
   if (keeper !== undefined) yield* call<void>((done) => host.process(keeper).kill(done));
+}
+
+/**
+ * Also ends the keepers that a damaged or deleted note no longer names. No QEMU of that name may be
+ * alive: libvirtd would kill one that is arriving, and hang on one that is frozen.
+ */
+export function* endAllJobs(host: DomainHost, name: string): Steps<void> {
+  const keepers = host.findKeepers(host.keeperLabel(name));
+  // The keeper of an older release has no label.
+  yield* endJob(host, name, null);
+  for (const keeper of keepers) {
+    const process = host.process(keeper);
+    if (process.isAlive()) yield* call<void>((done) => process.kill(done));
+  }
 }
 
 export function changeNote(

@@ -139,9 +139,10 @@ export interface LibvirtConnection {
   watch(listener: (event: LifecycleEvent) => void, done: Completion<void>): void;
   /**
    * Starts a keeper: a process that only holds this connection open and outlives the agent, so that
-   * libvirt's job does too. `DomainHost.process(keeper).kill` ends it.
+   * libvirt's job does too. `DomainHost.process(keeper).kill` ends it, and
+   * `DomainHost.findKeepers(label)` finds it.
    */
-  keep(done: Completion<ProcessId>): void;
+  keep(label: string, done: Completion<ProcessId>): void;
   /** The listener is called once if libvirtd closes the connection, but not after `close`. */
   onClose(listener: (error: DwcpError) => void): void;
   /** Closes the agent's descriptor, and leaves a keeper's open. Pending calls fail. Idempotent. */

@@ -41,6 +41,10 @@ export interface DomainHost {
    * `uuid`, any domain of that name counts.
    */
   findQemu(name: string, uuid?: string): ProcessId | null;
+  /** Marks this agent's keepers for a domain. It stays the same when the agent restarts. */
+  keeperLabel(name: string): string;
+  /** The living keepers with this label. Throws if it cannot tell. */
+  findKeepers(label: string): readonly ProcessId[];
   process(id: ProcessId): HostProcess;
   /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */
   later(work: () => void): void;

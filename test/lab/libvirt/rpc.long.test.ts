@@ -7,6 +7,7 @@ import { libvirtDaemon } from '../../../src/hypervisors/libvirt/real/daemon.ts';
 import {
   type LibvirtConnection,
   MIGRATE_FLAGS,
+  type ProcessId,
   XML_FLAGS,
 } from '../../../src/ports/libvirt/daemon.ts';
 import type { Completion } from '../../../src/util/errors.ts';
@@ -44,7 +45,7 @@ test('a domain is managed by RPC, and its job lasts as long as the keeper', asyn
 
     // Without the flag `unsafe`, this also shows that libvirt takes the lab's storage for shared.
     const hasJob = () => ask<boolean>((done) => libvirt.hasJob(vm, done));
-    const keeper = await ask(migrating.keep);
+    const keeper = await ask<ProcessId>((done) => migrating.keep('test', done));
     await ask((done) =>
       migrating.begin(vm, MIGRATE_FLAGS.live | MIGRATE_FLAGS.changeProtection, done),
     );

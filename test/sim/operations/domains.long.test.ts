@@ -114,8 +114,8 @@ describe('a domain in the scenario operations', () => {
   it('does not hang libvirtd when its agent dies, thanks to the keeper', () => {
     const story = migration('finish', ({ site, owner }) => site.machine(owner).stopAgent(500_000));
     const holdsNothing = (start: Keepers['start']): Keepers['start'] =>
-      function (this: Keepers, client) {
-        return start.call(this, { ...client, holders: new Set<number | 'agent'>() });
+      function (this: Keepers, client, label) {
+        return start.call(this, { ...client, holders: new Set<number | 'agent'>() }, label);
       };
     proves(story, /^libvirtd-answers: /, [Keepers.prototype, 'start', holdsNothing]);
   });
@@ -133,6 +133,25 @@ describe('a domain in the scenario operations', () => {
       yield* op.sleep(5);
     };
     proves(story, /a keeper lives/, [DomainOrphans.prototype, 'review', () => () => {}]);
+  });
+
+  it('leaves no keeper behind when its next arrival replaces a damaged record', () => {
+    const story: Story = function* (scene) {
+      const { site, op, vm, owner, other } = scene;
+      const { keepers, daemon } = site.libvirt?.on(other) ?? assert.fail();
+      yield* migration('prepare answered', () => {
+        site.machine(other).stopAgent(500_000);
+        storageOf(other).records.texts.set(`${dataDirOf(other)}/domains/${vm.name}.json`, '');
+      })(scene);
+      yield* op.sleep(5);
+      daemon.domain(vm.name)?.qemu?.kill();
+      yield* op.sleep(1);
+      assert.equal(keepers.living.size, 1);
+      yield* op.run(owner, { type: 'migrate', vm: vm.name, options: { to: other.name } });
+      yield* op.sleep(1);
+      assert.equal(op.hostOf(vm.name), other);
+    };
+    proves(story, /a keeper lives/, [Keepers.prototype, 'find', () => () => []]);
   });
 
   it("delays its host's shutdown, although the agent died before it saw the domain start", () => {

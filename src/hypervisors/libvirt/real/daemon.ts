@@ -207,9 +207,9 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
       ask(done, 'watch', [int(0), optional(null)], (reply) => {
         listeners[reply.int()] = listener;
       }),
-    keep(done) {
+    keep(label, done) {
       isKept = true;
-      if (channel.error === null) startKeeper(socket, done);
+      if (channel.error === null) startKeeper(socket, label, done);
       else setImmediate(done, failed(channel.error));
     },
     onClose: (listener) => channel.onClose(listener),

@@ -20,6 +20,7 @@ import { notesIn } from '../notes.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
 import { rootOf } from './installation.ts';
+import { findKeepers, keeperLabel } from './keeper.ts';
 import { realFindUnmet } from './needs.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
@@ -53,6 +54,8 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     findUnmet: realFindUnmet(socket),
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
+    keeperLabel: (name) => keeperLabel(dataDir, name),
+    findKeepers,
     process: hostProcess,
     later: (work) => void setImmediate(work),
   };

@@ -1,14 +1,34 @@
 /** The keeper: a process that only holds a connection to libvirtd open, and outlives the agent. */
 import { spawn } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { identifyProcess } from '../../process-fence.ts';
+import { allPids, certainTextOf } from '../../vmm/find-process.ts';
 
 /** The field `starttime` of /proc/PID/stat, counted from the one after the command's name. */
 const START_TICKS_AT = 19;
+/** The environment variable that holds a keeper's label. */
+const LABEL = 'DWCP_KEEPER_OF';
 
-export function startKeeper(socket: Socket, done: Completion<ProcessId>): void {
+/** Agents in several mount namespaces may use one path, so the directory's inode tells them apart. */
+export function keeperLabel(dataDir: string, domain: string): string {
+  const { dev, ino } = statSync(dataDir, { bigint: true });
+  return `${dev}:${ino}:${domain}`;
+}
+
+export function findKeepers(label: string): readonly ProcessId[] {
+  const isKeeper = (pid: number): boolean =>
+    // The name comes first, because reading the environment of a process that hangs may block.
+    certainTextOf(`/proc/${pid}/comm`) === 'sleep\n' &&
+    certainTextOf(`/proc/${pid}/environ`).split('\0').includes(`${LABEL}=${label}`);
+  return allPids()
+    .filter(isKeeper)
+    .flatMap((pid) => identifyProcess(pid) ?? []);
+}
+
+export function startKeeper(socket: Socket, label: string, done: Completion<ProcessId>): void {
   const fail = (cause: unknown): void => {
     const message = `cannot start the keeper of libvirt's job: ${(cause as Error).message}`;
     setImmediate(done, failed<ProcessId>(new DwcpError('ERR_DWCP_LIMIT', message, { cause })));
@@ -20,6 +40,7 @@ export function startKeeper(socket: Socket, done: Completion<ProcessId>): void {
       // Names it in `ps`. A program that serves several commands goes by the last part.
       argv0: 'dwcp-keeper/sleep',
       stdio: ['ignore', 'ignore', 'ignore', fd],
+      env: { ...process.env, [LABEL]: label },
       cwd: '/',
       detached: true,
     });

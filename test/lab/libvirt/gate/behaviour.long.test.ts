@@ -41,8 +41,8 @@ function hostOf(host: LabHost): Host {
         daemon.connect((opened) => {
           if (!opened.ok) return reject(opened.error);
           const keep = opened.value.keep.bind(opened.value);
-          opened.value.keep = (done) =>
-            keep((kept) => {
+          opened.value.keep = (label, done) =>
+            keep(label, (kept) => {
               if (kept.ok) keepers.push(kept.value.pid);
               done(kept);
             });

@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import {
+  findKeepers,
+  keeperLabel,
+  startKeeper,
+} from '../../src/hypervisors/libvirt/real/keeper.ts';
+import { kill } from '../../src/hypervisors/process-fence.ts';
+import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
+import { promised } from '../../src/util/promised.ts';
+
+test("an agent finds its keepers of a domain, and neither another domain's nor another agent's", async (t) => {
+  const ours = mkdtempSync(join(tmpdir(), 'dwcp-keeper-'));
+  const theirs = mkdtempSync(join(ours, 'other-'));
+  const server = createServer((accepted) => accepted.resume()).listen(join(ours, 'socket'));
+  const socket = connect(join(ours, 'socket'));
+  const keepers: ProcessId[] = [];
+  const endAll = () => Promise.all(keepers.map((id) => promised<void>((done) => kill(id, done))));
+  t.after(async () => {
+    await endAll();
+    socket.destroy();
+    server.close();
+    rmSync(ours, { recursive: true });
+  });
+  await once(socket, 'connect');
+  const labels = [keeperLabel(ours, 'db'), keeperLabel(ours, 'db 2'), keeperLabel(theirs, 'db')];
+  for (const label of labels)
+    keepers.push(await promised<ProcessId>((done) => startKeeper(socket, label, done)));
+  assert.deepEqual(
+    labels.map(findKeepers),
+    keepers.map((keeper) => [keeper]),
+  );
+  await endAll();
+  assert.deepEqual(labels.flatMap(findKeepers), []);
+});
