@@ -4,6 +4,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
+import { unanswered } from '../../src/actors/calls.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
 import { answerPeer } from '../../src/actors/volumes/comparison.ts';
 import {
@@ -190,4 +191,28 @@ test('the disk of a domain that was never adopted is not overwritten', async () 
   await assert.rejects(overwrite('/old.raw'), /"old" has its disk/);
   await overwrite('/old.raw', 'old');
   await overwrite('/dev/sdb');
+});
+
+test("no target is overwritten while a host cannot read its domains' disks", async () => {
+  write('c/etc/libvirt/qemu/db.xml', xmlOf('db', '/loop'));
+  fs.symlinkSync('loop', join(root, 'c/loop'));
+  const overwrite = (silent?: string): Promise<void> => {
+    const ask: AskHosts = function* (hosts, question) {
+      const answers = new Map<string, unknown>();
+      for (const host of hosts) {
+        const said =
+          host === silent ? unanswered(host) : yield* answerAboutTarget(hostOf(host), question);
+        answers.set(host, said);
+      }
+      return answers;
+    };
+    const disk = copiedDisk({ target: '/dev/sdb', mayOverwrite: true });
+    return run(refuseUsedTargets(ask, { vm: 'web', to: 'b', hosts: ['b', 'c'] }, [disk]));
+  };
+  await assert.rejects(overwrite(), /c cannot tell .* cannot read \/loop, a disk of "db"/);
+  fs.rmSync(join(root, 'c/loop'));
+  await overwrite();
+  for (const host of ['b', 'c']) await assert.rejects(overwrite(host), /does not answer/);
+  fs.symlinkSync('loop.xml', join(root, 'c/etc/libvirt/qemu/loop.xml'));
+  assert.throws(() => hostOf('c').domainFiles?.(), { code: 'ERR_DWCP_STORAGE' });
 });

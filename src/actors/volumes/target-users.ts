@@ -9,12 +9,16 @@ import type { CopiedDisk } from '../../ports/vmm/disk-terms.ts';
 import type { DomainFile, FoundVolume, NamedVolume, VolumeHost } from '../../ports/volumes.ts';
 import { overlaps } from '../../protocols/volumes/identity.ts';
 import { anotherTarget } from '../../protocols/volumes/overwrite.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
 
 const path = z.string().startsWith('/').max(4096);
 const targetSchema = namedVolumeSchema.and(z.object({ machine: z.string(), localId: z.string() }));
-const userSchema: z.ZodType<DomainFile> = z.object({ vm: z.string().max(256), file: path });
+const userSchema: z.ZodType<User> = z.object({
+  vm: z.string().max(256),
+  file: path,
+  isUnreadable: z.boolean().optional(),
+});
 
 export const targetQuestionSchema: z.ZodType<TargetQuestion> = z.union([
   z.object({ identify: path }),
@@ -27,11 +31,23 @@ interface Target extends NamedVolume {
   readonly localId: string;
 }
 
+interface User extends DomainFile {
+  /** The disk may or may not be the target. An older host takes it for the target, and refuses too. */
+  readonly isUnreadable?: boolean | undefined;
+}
+
+/** The host was busy, or its storage failed or hung. Any other error means that it is too old. */
+const UNKNOWN: readonly ErrorCode[] = [
+  'ERR_DWCP_STORAGE',
+  'ERR_DWCP_PEER_UNREACHABLE',
+  'ERR_DWCP_LIMIT',
+];
+
 export type TargetQuestion =
   | { readonly identify: string }
   | { readonly userOf: Target; readonly except: string };
 
-/** Returns the answers by host, without those that are down or too old to give one. */
+/** Returns each host's answer or `DwcpError`, without the hosts that are down. */
 export type AskHosts = (
   hosts: readonly string[],
   question: TargetQuestion,
@@ -40,7 +56,7 @@ export type AskHosts = (
 export function* answerAboutTarget(
   host: VolumeHost,
   question: TargetQuestion,
-): Steps<Target | DomainFile | null> {
+): Steps<Target | User | null> {
   if ('identify' in question) {
     const { identify: file } = question;
     const found = yield* findVolume(host, file);
@@ -49,16 +65,18 @@ export function* answerAboutTarget(
     );
   }
   const { userOf: target, except } = question;
+  let unreadable: User | null = null;
   for (const user of host.domainFiles?.() ?? []) {
     if (user.vm === except) continue;
     // One domain's failing storage must not hide the others.
     const looked = yield* tryCall<FoundVolume | null>((done) => host.find(user.file, done));
+    if (!looked.ok) unreadable ??= { ...user, isUnreadable: true };
     const found = looked.ok ? looked.value : null;
     if (found === null) continue;
     const isSameHere = target.machine === host.machine && target.localId === found.localId;
     if (isSameHere || overlaps(found.identity, target.identity)) return user;
   }
-  return null;
+  return unreadable;
 }
 
 export function* refuseUsedTargets(
@@ -73,13 +91,29 @@ export function* refuseUsedTargets(
   for (const disk of copied) {
     if (!disk.mayOverwrite || disk.target === null) continue;
     const identified = yield* ask([to], { identify: disk.target });
+    refuseUnanswered(disk, to, identified.get(to));
     const { data: target } = targetSchema.safeParse(identified.get(to));
     if (target === undefined) continue;
     for (const [host, said] of yield* ask(hosts, { userOf: target, except: vm })) {
+      refuseUnanswered(disk, host, said);
       const { data: user } = userSchema.safeParse(said);
       if (user === undefined) continue;
+      if (user.isUnreadable)
+        throw mayBeUsed(disk, host, `cannot read ${user.file}, a disk of "${user.vm}"`);
       const what = `disk "${disk.name}" cannot be written to ${disk.target} on ${to}: "${user.vm}" has its disk ${user.file} there, as defined on ${host}`;
       throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: anotherTarget(disk) });
     }
   }
+}
+
+function refuseUnanswered(disk: CopiedDisk, host: string, said: unknown): void {
+  if (said instanceof DwcpError && UNKNOWN.includes(said.code))
+    throw mayBeUsed(disk, host, said.message);
+}
+
+function mayBeUsed(disk: CopiedDisk, host: string, why: string): DwcpError {
+  const what = `disk "${disk.name}" cannot be written to ${disk.target}: ${host} cannot tell whether one of its domains uses it: ${why}`;
+  return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `Check the storage of ${host} and try again, or migrate to a new file without --overwrite: --disk ${disk.name}=PATH.`,
+  });
 }

@@ -133,7 +133,7 @@ export class HostVolumes {
     const able = hosts.filter((host) => host === self || links.featuresOf(host)?.includes(VOLUMES));
     const note = (host: string, done: Completion<void>): void =>
       ask(host, (said) => {
-        if (said.ok) answers.set(host, said.value);
+        answers.set(host, said.ok ? said.value : said.error);
         done(succeeded(undefined));
       });
     yield* call<void>((done) => forAllSettled(able, note, done));

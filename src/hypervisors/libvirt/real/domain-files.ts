@@ -1,5 +1,6 @@
 /** Lists the disks of this host's domains from libvirt's files, which are there whether or not it runs. */
 
+import { readdirSync } from 'node:fs';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../../ports/libvirt/daemon.ts';
 import type { DomainFile } from '../../../ports/volumes.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
@@ -7,23 +8,29 @@ import { placeInPool, withVolumePlaces } from '../../../protocols/libvirt/disks/
 import { find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { outcomeOf } from '../../../util/errors.ts';
+import { readOrNull } from '../../failed-reads.ts';
 import { readPools } from '../../libvirt-pools.ts';
+import { certainTextOf } from '../../vmm/find-process.ts';
 import { rootOf } from './installation.ts';
 
 /** The definitions, and the state of running domains, which has their hot-plugged disks. */
 const DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
 
+/** Throws if a read fails. */
 export function domainFiles(socket: string = DEFAULT_LIBVIRT_SOCKET): readonly DomainFile[] {
   const root = rootOf(socket);
   const pools = readPools(HOST_FILES, root);
   const paths = DIRECTORIES.flatMap((directory) =>
-    HOST_FILES.names(root + directory).map((name) => `${root}${directory}/${name}`),
+    (readOrNull(() => readdirSync(root + directory)) ?? []).map(
+      (name) => `${root}${directory}/${name}`,
+    ),
   );
   return paths
     .filter((path) => path.endsWith('.xml'))
     .flatMap((path) => {
+      const text = certainTextOf(path).trim();
       // libvirt too ignores a file that it cannot parse.
-      const parsed = outcomeOf(() => parseXml(HOST_FILES.readText(path) ?? ''));
+      const parsed = outcomeOf(() => parseXml(text));
       if (!parsed.ok) return [];
       const domain = find(parsed.value, 'domain') ?? parsed.value;
       const located = withVolumePlaces(domain, (volume) => placeInPool(volume, pools));
