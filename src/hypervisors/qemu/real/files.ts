@@ -38,7 +38,7 @@ export function guestFiles(
       if (pidFile !== undefined) attempt(() => writePidFile(pidFile, pid));
       attempt(() => handOverImages(dataDirectoryOf(runDirectory), name, pid));
     },
-    ownTpmState: () => ownTpmState(runDirectory, name),
+    ownTpmState: () => ownTpmState(runDirectory, pid, name),
     release: () => run.release(),
   };
 }

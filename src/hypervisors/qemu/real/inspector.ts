@@ -169,7 +169,8 @@ export class RealInspector implements QemuInspector {
     const folder = folderOf(this.#pid);
     const resolve = (file: string): string => placed(file, folder);
     const sharedFiles = new Set(this.#recordNow().sharedDisks.map(resolve));
-    const tpmDirectory = stateOf(readTpmRecord(this.#process.runDirectory))?.directory ?? null;
+    const tpm = readTpmRecord(this.#process.runDirectory, this.#pid);
+    const tpmDirectory = stateOf(tpm)?.directory ?? null;
     return { resolve, sharedFiles, tpmDirectory };
   }
 

@@ -1,16 +1,16 @@
 /** Which swtpm serves a QEMU. It is recorded in the run directory, so that it outlives the agent. */
 
-import { rmdirSync, rmSync } from 'node:fs';
+import { realpathSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
 import { isThere } from '../../failed-reads.ts';
 import { HOST_RECORDS } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-fence.ts';
-import { ifPresent, readRecordFile } from '../../record-file.ts';
+import { type RecordRead, readRecordFile } from '../../record-file.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
-import { KEY_OPTIONS, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
+import { allSwtpms, KEY_OPTIONS, type Swtpm, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
 export interface TpmRecord extends SwtpmSettings {
@@ -36,9 +36,27 @@ const schema: z.ZodType<TpmRecord> = z.object({
 
 const RECORD = 'tpm.json';
 
-export function readTpmRecord(runDirectory: string): TpmRecord | null {
+/**
+ * Null if no swtpm was recorded. If the record is unreadable, the swtpm is looked up in `/proc`.
+ * Throws if that fails too.
+ */
+export function readTpmRecord(runDirectory: string, pid: number): TpmRecord | null {
+  const read = examine(runDirectory);
+  if (read.type !== 'unreadable') return read.type === 'present' ? read.value : null;
+  const socket = tpmSocketOf(commandLine(pid).slice(1));
+  const swtpm = socket === null ? null : servingAt(socket, pid);
+  if (swtpm === null) throw read.error;
+  return swtpm;
+}
+
+function examine(runDirectory: string): RecordRead<TpmRecord> {
   const path = join(runDirectory, RECORD);
-  return ifPresent(readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text))));
+  return readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text)));
+}
+
+function servingAt(socket: string, pid: number): Swtpm | null {
+  const serving = swtpmsAt(resolve(folderOf(pid), socket)).filter(({ hasClient }) => hasClient);
+  return serving.length === 1 ? (serving[0] ?? null) : null;
 }
 
 export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
@@ -53,12 +71,10 @@ export function noteSwtpm(
 ): TpmRecord | null {
   const socket = tpmSocketOf(commandLine(pid).slice(1)) ?? tpmSocketOf(args);
   if (socket === null) return null;
-  const known = readTpmRecord(runDirectory);
+  const known = readTpmRecord(runDirectory, pid);
   if (known !== null) return known;
-  const serving = swtpmsAt(resolve(folderOf(pid), socket)).filter(({ hasClient }) => hasClient);
-  const [swtpm] = serving;
-  if (swtpm === undefined || serving.length > 1) return null;
-  writeTpmRecord(runDirectory, swtpm);
+  const swtpm = servingAt(socket, pid);
+  if (swtpm !== null) writeTpmRecord(runDirectory, swtpm);
   return swtpm;
 }
 
@@ -70,8 +86,8 @@ export function stateOf(record: Pick<TpmRecord, 'statePath' | 'version'> | null)
  * Makes this QEMU's TPM state the one that the VM's next start uses. Call it only on the VM's
  * owner. Under post-copy the state arrives after the commit, so an early call does nothing.
  */
-export function ownTpmState(runDirectory: string, vm: string): void {
-  const record = readTpmRecord(runDirectory);
+export function ownTpmState(runDirectory: string, pid: number, vm: string): void {
+  const record = readTpmRecord(runDirectory, pid);
   const state = stateOf(record);
   if (state?.isGeneration && isThere(state.file)) {
     state.makeCurrent(vm, record?.own?.isShared ?? false);
@@ -82,9 +98,17 @@ export function ownTpmState(runDirectory: string, vm: string): void {
  * Sends a QEMU's swtpm SIGKILL at once. Do so before QEMU is killed: a swtpm of 0.8 or later that
  * loses its client saves its state once more, possibly over that of the VM's new owner.
  */
-export async function endSwtpm(runDirectory: string, hasVmLeft: boolean): Promise<void> {
-  const record = readTpmRecord(runDirectory);
-  if (record === null) return;
+export async function endSwtpm(
+  runDirectory: string,
+  pid: number,
+  hasVmLeft: boolean,
+): Promise<void> {
+  // A swtpm that cannot be found must not keep a QEMU from being killed.
+  const read = attempt(() => readTpmRecord(runDirectory, pid));
+  if (read.ok && read.value !== null) await end(runDirectory, read.value, hasVmLeft);
+}
+
+async function end(runDirectory: string, record: TpmRecord, hasVmLeft: boolean): Promise<void> {
   // Storage that hangs or fails must not keep a QEMU from being killed.
   await new Promise((resolve) => kill(record.process, resolve));
   const state = stateOf(record);
@@ -96,5 +120,12 @@ export async function endSwtpm(runDirectory: string, hasVmLeft: boolean): Promis
 
 /** Spares the swtpm of an adopted QEMU, which may outlive its run directory. */
 export async function endOwnSwtpm(runDirectory: string): Promise<void> {
-  if (readTpmRecord(runDirectory)?.own !== undefined) await endSwtpm(runDirectory, false);
+  const read = examine(runDirectory);
+  if (read.type === 'present' && read.value.own) await end(runDirectory, read.value, false);
+  if (read.type !== 'unreadable') return;
+  // Only a swtpm that dwcp started listens in the run directory.
+  const inside = `${realpathSync(runDirectory)}/`;
+  for (const swtpm of allSwtpms())
+    if (swtpm.sockets.some((path) => path.startsWith(inside)))
+      await end(runDirectory, swtpm, false);
 }
