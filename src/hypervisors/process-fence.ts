@@ -14,8 +14,12 @@ export interface ProcessIdentity {
 const STOP_TIMEOUT_MS = 5_000;
 const EXIT_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
+const THAW_AGAIN_MS = 10;
 const CEPH_THREAD =
   /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
+
+/** By pid and start time: the thaws that wait until the kernel answers. */
+const waitingThaws = new Map<string, NodeJS.Timeout>();
 
 /** The start time of a process. Null if it is gone or a zombie. Throws as `identifyProcess` does. */
 export function readStartTicks(pid: number): number | null {
@@ -103,6 +107,7 @@ function threadsOf(identity: ProcessIdentity): readonly Thread[] {
  * tracer could resume it.
  */
 export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
+  cancelThaw(identity);
   const tracer = tracerOf(identity.pid);
   if (tracer !== null) {
     const what = `the VM's process ${identity.pid} cannot be paused for the switchover: process ${tracer} traces it`;
@@ -131,13 +136,28 @@ function tracerOf(pid: number): string | null {
   }
 }
 
-/** SIGCONT. False when the process is gone. */
-export function thaw(identity: ProcessIdentity): boolean {
-  return signal(identity, 'SIGCONT');
+/**
+ * SIGCONT. While `/proc` is unreadable the pid may be another frozen VM's, so the signal waits until
+ * the kernel answers. A later `freeze` or `kill` cancels it.
+ */
+export function thaw(identity: ProcessIdentity): void {
+  cancelThaw(identity);
+  if (signal(identity, 'SIGCONT') !== 'unknown') return;
+  waitingThaws.set(keyOf(identity), setTimeout(thaw, THAW_AGAIN_MS, identity).unref());
+}
+
+function cancelThaw(identity: ProcessIdentity): void {
+  clearTimeout(waitingThaws.get(keyOf(identity)));
+  waitingThaws.delete(keyOf(identity));
+}
+
+function keyOf({ pid, startTicks }: ProcessIdentity): string {
+  return `${pid} ${startTicks}`;
 }
 
 /** SIGKILL; done when the process has exited, at once when it was gone already. */
 export function kill(identity: ProcessIdentity, done: Completion<void>): void {
+  cancelThaw(identity);
   signal(identity, 'SIGKILL');
   pollUntil(
     { holds: () => !isAlive(identity), isPossible: () => true },
@@ -149,12 +169,14 @@ export function kill(identity: ProcessIdentity, done: Completion<void>): void {
   );
 }
 
-function signal(identity: ProcessIdentity, name: NodeJS.Signals): boolean {
-  if (lookUp(identity.pid) !== identity.startTicks) return false;
+function signal(identity: ProcessIdentity, name: NodeJS.Signals): 'sent' | 'refused' | 'unknown' {
+  const found = lookUp(identity.pid);
+  if (found !== identity.startTicks) return found === 'unknown' ? found : 'refused';
   try {
-    return process.kill(identity.pid, name);
+    process.kill(identity.pid, name);
+    return 'sent';
   } catch {
-    return false;
+    return 'refused';
   }
 }
 

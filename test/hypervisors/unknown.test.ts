@@ -12,7 +12,13 @@ import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
 import { filesOpenIn, inspectImage } from '../../src/hypervisors/image-files.ts';
 import { notesIn } from '../../src/hypervisors/libvirt/notes.ts';
 import { activeDomains, findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
-import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import {
+  allThreadsStopped,
+  freeze,
+  identifyProcess,
+  readStartTicks,
+  thaw,
+} from '../../src/hypervisors/process-fence.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { backendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
 import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
@@ -29,6 +35,7 @@ import { isOrphan } from '../../src/protocols/qemu/destination/orphans.ts';
 import { AssertionError } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { guestError, promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-unknown-'));
 after(() => rmSync(dataDir, { recursive: true }));
@@ -214,4 +221,19 @@ test('a question that QEMU never answered is not a property that it lacks', asyn
   };
   assert.equal((await read('ERR_DWCP_QMP')).name, 'object');
   await assert.rejects(read('ERR_DWCP_TIMEOUT'), { code: 'ERR_DWCP_TIMEOUT' });
+});
+
+test('a thaw takes effect once /proc can be read again, unless a freeze has followed it', async (t) => {
+  const frozen = async () => {
+    const child = spawn('sleep', ['600']);
+    t.after(() => child.kill('SIGKILL'));
+    const id = identifyProcess(child.pid ?? 0) ?? assert.fail();
+    await promised<void>((done) => freeze(id, done));
+    return id;
+  };
+  const [frozenAgain, thawed] = [await frozen(), await frozen()];
+  await whileFailing(['readFileSync'], 'EMFILE', () => [frozenAgain, thawed].map(thaw));
+  await promised<void>((done) => freeze(frozenAgain, done));
+  await until(() => !allThreadsStopped(thawed), 'the thaw takes effect');
+  assert.ok(allThreadsStopped(frozenAgain));
 });

@@ -57,7 +57,7 @@ function nativeProcess(
       }),
     isFrozen: () => fence.allThreadsStopped(reference),
     freeze: (done) => fence.freeze(reference, done),
-    thaw: () => void fence.thaw(reference),
+    thaw: () => fence.thaw(reference),
     kill: (done) => fence.kill(reference, done),
     map: () => mapGuestMemory(process),
     track: (region) => createTracker({ backend: 'auto', pid, address: BigInt(address), region }),

@@ -73,7 +73,7 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
       return pending === undefined || (BigInt(`0x${pending}`) & SIGTERM_BIT) !== 0n;
     },
     freeze: (done) => freeze(id, done),
-    thaw: () => void thaw(id),
+    thaw: () => thaw(id),
     kill: (done) => kill(id, done),
     throttle: (wanted, done) => throttle.set(wanted, done),
     liftThrottle: () => throttle.lift(),
