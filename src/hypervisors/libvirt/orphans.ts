@@ -1,4 +1,5 @@
 /** Ends the incoming QEMUs that an earlier agent left behind, and that no record refers to. */
+import { isDeepStrictEqual } from 'node:util';
 import type { DomainHost, DomainNote } from '../../ports/libvirt/host.ts';
 import { runSteps, type Steps } from '../../util/steps.ts';
 import { Domain, referenceOf } from './domain.ts';
@@ -8,6 +9,8 @@ import { remove } from './removal.ts';
 export class DomainOrphans {
   readonly #host: DomainHost;
   #keep: ReadonlySet<string> = new Set();
+  /** The notes whose clean-up failed in a review. */
+  readonly #failed: DomainNote[] = [];
 
   constructor(host: DomainHost) {
     this.#host = host;
@@ -21,10 +24,22 @@ export class DomainOrphans {
     return removed;
   }
 
-  /** Catches up on the domains whose notes were unreadable at the start. */
+  /** Catches up on the domains whose notes were unreadable at the start, until that succeeds. */
   review(): void {
     const { notes, clock } = this.#host;
-    for (const note of notes.missed()) runSteps(clock, this.#removeIfOrphan(note), () => {});
+    for (const note of [...this.#failed.splice(0), ...notes.missed()]) {
+      runSteps(clock, this.#removeIfUnchanged(note), (removed) => {
+        if (!removed.ok) this.#failed.push(note);
+      });
+    }
+  }
+
+  /** A note that has changed belongs to this agent, and may be that of a migration in progress. */
+  *#removeIfUnchanged(note: DomainNote): Steps<void> {
+    const { notes } = this.#host;
+    const problem = notes.problemWith(note.name);
+    if (problem !== null) throw problem;
+    if (isDeepStrictEqual(notes.read(note.name), note)) yield* this.#removeIfOrphan(note);
   }
 
   *#removeIfOrphan(note: DomainNote): Steps<readonly string[]> {
@@ -37,7 +52,9 @@ export class DomainOrphans {
       return [];
     }
     const reference = referenceOf(note, qemu, 0);
-    const hasNeverRun = note.incoming?.isFinishing === false;
+    // The domain may have been started again since the QEMU of its note ended.
+    const isNoted = (note.pid ?? qemu.pid) === qemu.pid;
+    const hasNeverRun = isNoted && note.incoming?.isFinishing === false;
     if (this.#keep.has(reference.socketPath) || !hasNeverRun) return [];
     yield* remove(new Domain(host, reference));
     return [reference.socketPath];

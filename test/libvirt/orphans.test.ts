@@ -1,0 +1,74 @@
+/** The clean-up after an arrival whose note was unreadable when the agent started. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimRecordFiles } from '../../sim/hypervisor/record-files.ts';
+import { calmPlan } from '../../sim/world/fault-plan.ts';
+import { World } from '../../sim/world/world.ts';
+import { notesIn } from '../../src/hypervisors/libvirt/notes.ts';
+import { DomainOrphans } from '../../src/hypervisors/libvirt/orphans.ts';
+import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
+import type { DomainHost } from '../../src/ports/libvirt/host.ts';
+import { type Completion, DwcpError, succeeded } from '../../src/util/errors.ts';
+
+const processOf = (pid: number): ProcessId => ({ pid, startTicks: 0 });
+const incoming = { definition: '', isFinishing: false };
+const NOTE = { name: 'db', uuid: 'u', pid: 1, keeper: processOf(2), incoming };
+
+/** The first review has failed, because /proc was unreadable. */
+function afterFailedReview() {
+  const world = new World({ seed: 1, plan: calmPlan, hosts: ['a'], clients: [] });
+  const files = new SimRecordFiles();
+  const notes = notesIn(files, '/domains');
+  notes.write(NOTE);
+  files.failing.add('/domains/db.json');
+  assert.deepEqual(notes.all(), []);
+  files.failing.clear();
+  const killed: number[] = [];
+  let qemu: ProcessId | null | 'unknown' = 'unknown';
+  const host = {
+    notes,
+    clock: world.hostAt(0).clock,
+    snapshots: { remove: () => {} },
+    daemon: { connect: () => {} },
+    findQemu: () => {
+      if (qemu === 'unknown') throw new DwcpError('ERR_DWCP_STORAGE', 'cannot read /proc');
+      return qemu;
+    },
+    process: ({ pid }: ProcessId) => ({
+      isAlive: () => true,
+      isFrozen: () => true,
+      isAskedToEnd: () => true,
+      kill: (done: Completion<void>) => {
+        killed.push(pid);
+        done(succeeded(undefined));
+      },
+    }),
+  };
+  const orphans = new DomainOrphans(host as unknown as DomainHost);
+  /** Returns the pids that were killed. */
+  const review = (found: typeof qemu): readonly number[] => {
+    qemu = found;
+    orphans.review();
+    world.run(world.nowUs + 1_000_000);
+    return killed;
+  };
+  review('unknown');
+  return { notes, review };
+}
+
+test('a clean-up that failed is tried again', () => {
+  const { notes, review } = afterFailedReview();
+  assert.deepEqual(review(null), [NOTE.keeper.pid]);
+  assert.equal(notes.read('db'), null);
+});
+
+test('a repeated clean-up spares a newer arrival', () => {
+  const { notes, review } = afterFailedReview();
+  notes.write({ ...NOTE, pid: undefined, keeper: processOf(3) });
+  assert.deepEqual(review(null), []);
+});
+
+test('a repeated clean-up spares a QEMU that was started since', () => {
+  const { review } = afterFailedReview();
+  assert.deepEqual(review(processOf(4)), []);
+});
