@@ -12,7 +12,7 @@ import type {
   OwnershipCommand,
   VmOwnership,
 } from '../../protocols/ownership/types.ts';
-import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
 import { describeMotion } from './motions.ts';
@@ -65,8 +65,16 @@ export class VerifyingOwnership implements Ownership {
     if (repute?.isQuarantined === true) return done(failed(quarantined(repute)));
     this.#inner.propose(command, timeoutMs, (outcome) => {
       const code = outcome.ok && !outcome.value.ok ? outcome.value.code : null;
-      if (code === 'notVouched' && command.type === 'claim')
-        return done(failed(this.#notVouched(command.vm)));
+      if (code === 'notVouched' && command.type === 'claim') {
+        // The log wants vouches even for a repeated claim, although the first has used them up. Every
+        // other claim of an earlier epoch gets `otherEpoch`. The log's answer must stay as it is,
+        // because replicas of all releases have to agree on it.
+        const vm = outcome.ok ? outcome.value.vm : null;
+        const isRepeated = vm?.owner === command.host && vm.epoch === command.epoch + 1;
+        return done(
+          isRepeated ? succeeded({ ok: true, vm }) : failed(this.#notVouched(command.vm)),
+        );
+      }
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
       this.#commits.add({ ...command, again: () => this.propose(command, timeoutMs, done) });
       this.#releaseCommits();

@@ -75,3 +75,20 @@ test('a fence costs Raft no entry, and is logged when PBFT takes over before the
   commit();
   assert.deepEqual(run(), ['b']);
 });
+
+test('a claim that is repeated succeeds again, without new vouches', () => {
+  const { log, source, run } = prepared('pbft');
+  const answers: unknown[] = [];
+  const claim = (host: string, epoch: number, operator = 'ada'): void => {
+    source.propose({ type: 'claim', vm: 'vm1', epoch, host, operator }, null, (outcome) => {
+      answers.push(outcome.ok ? outcome.value.ok || outcome.value.code : outcome.error.code);
+    });
+    run();
+  };
+  log.machine.apply({ type: 'vouch', vm: 'vm1', epoch: 1, host: 'c', inFavourOf: 'b' });
+  claim('b', 1);
+  claim('b', 1);
+  claim('b', 1, 'bob');
+  claim('a', 2);
+  assert.deepEqual(answers, [true, true, 'otherEpoch', 'ERR_DWCP_CONSENT']);
+});
