@@ -3,11 +3,12 @@ import type { LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import { type DomainState, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { IncomingNote, OutgoingNote } from '../../ports/libvirt/host.ts';
 import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
+import type { OperationEffect, OperationInput, Start } from '../../protocols/libvirt/operations.ts';
 import { Reclaim } from '../../protocols/libvirt/reclaim.ts';
 import { askAll, command } from '../../protocols/vmm/dialogue.ts';
-import type { Machine, ProcessInput } from '../../protocols/vmm/machine.ts';
+import type { Machine } from '../../protocols/vmm/machine.ts';
 import { setCapabilities } from '../../protocols/vmm/settings.ts';
-import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
 import { attempt, call, contain, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
 import { talk } from '../vmm/run-dialogue.ts';
@@ -15,10 +16,6 @@ import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
 type Operation = (done: Completion<unknown>) => void;
-type Start = { readonly type: 'start' };
-type Effect<Name> =
-  | { readonly type: 'do'; readonly operation: Name }
-  | { readonly type: 'done'; readonly outcome: Outcome<void> };
 
 const EXIT_POLL_MS = 100;
 const EXIT_POLLS_MAX = 100;
@@ -127,17 +124,17 @@ function atOnce({ host }: Domain, work: () => void): Operation {
 
 function run<Name extends string>(
   { host }: Domain,
-  machine: Machine<Start | ProcessInput<Name>, Effect<Name>>,
+  machine: Machine<OperationInput<Name>, OperationEffect<Name>>,
   operations: Readonly<Record<Name, Operation>>,
 ): Steps<void> {
   return call((done) => {
-    const perform = (effect: Effect<Name>): void => {
+    const perform = (effect: OperationEffect<Name>): void => {
       if (effect.type === 'done') return done(effect.outcome);
       const tag = effect.operation;
       contain(operations[tag], (outcome) => runner.send({ type: 'answer', tag, outcome }));
     };
     const parts = { machine, process: null, clock: host.clock, perform };
-    const runner = new MachineRunner<Name, Start, Effect<Name>>(parts);
+    const runner = new MachineRunner<Name, Start, OperationEffect<Name>>(parts);
     runner.send({ type: 'start' });
   });
 }

@@ -6,7 +6,8 @@
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
-import type { Machine, ProcessInput } from '../vmm/machine.ts';
+import type { Machine } from '../vmm/machine.ts';
+import type { OperationEffect, OperationInput } from './operations.ts';
 
 export type ArrivalOperation =
   /** Notes that Finish may be sent. Fails if QEMU or its job is gone. */
@@ -20,10 +21,8 @@ export type ArrivalOperation =
   /** Defines the domain, and ends the keeper. */
   | 'settle';
 
-type Input = { readonly type: 'start' } | ProcessInput<ArrivalOperation>;
-type Effect =
-  | { readonly type: 'do'; readonly operation: ArrivalOperation }
-  | { readonly type: 'done'; readonly outcome: Outcome<void> };
+type Input = OperationInput<ArrivalOperation>;
+type Effect = OperationEffect<ArrivalOperation>;
 
 const TRANSITIONS: Transitions<ArrivalOperation | 'start'> = {
   start: ['noteFinishing', 'lookForJob'],

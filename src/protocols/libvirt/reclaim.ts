@@ -6,7 +6,8 @@
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
-import type { Machine, ProcessInput } from '../vmm/machine.ts';
+import type { Machine } from '../vmm/machine.ts';
+import type { OperationEffect, OperationInput } from './operations.ts';
 
 export type ReclaimOperation =
   | 'thaw'
@@ -22,10 +23,8 @@ export type ReclaimOperation =
   | 'restoreSettings'
   | 'forget';
 
-type Input = { readonly type: 'start' } | ProcessInput<ReclaimOperation>;
-type Effect =
-  | { readonly type: 'do'; readonly operation: ReclaimOperation }
-  | { readonly type: 'done'; readonly outcome: Outcome<void> };
+type Input = OperationInput<ReclaimOperation>;
+type Effect = OperationEffect<ReclaimOperation>;
 
 const TRANSITIONS: Transitions<ReclaimOperation | 'start'> = {
   start: ['thaw'],
