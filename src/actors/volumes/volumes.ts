@@ -115,7 +115,7 @@ export class HostVolumes {
     hosts: readonly string[],
     request: TargetQuestion,
   ): Steps<ReadonlyMap<string, unknown>> {
-    const { self, links, random } = this.#parts;
+    const { self, links } = this.#parts;
     const answers = new Map<string, unknown>();
     const ask = (peer: string, done: Completion<unknown>): void => {
       if (peer === self)
@@ -126,9 +126,7 @@ export class HostVolumes {
           () => unanswered(self),
           done,
         );
-      const id = randomHex(random, 8);
-      const timeoutMs = ANSWER_WITHIN_MS;
-      tell(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done);
+      this.#callPeer(peer, request, ANSWER_WITHIN_MS, done);
     };
     const able = hosts.filter((host) => host === self || links.featuresOf(host)?.includes(VOLUMES));
     const note = (host: string, done: Completion<void>): void =>
@@ -184,13 +182,19 @@ export class HostVolumes {
     timeoutMs?: number,
   ): Steps<readonly Compared[]> {
     if (request.length === 0) return [];
-    const { links, random } = this.#parts;
-    if (links.featuresOf(peer) === null) throw linkDown(peer);
-    const id = randomHex(random, 8);
-    const said = yield* call((done) =>
-      tell(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done),
-    );
+    if (this.#parts.links.featuresOf(peer) === null) throw linkDown(peer);
+    const said = yield* call((done) => this.#callPeer(peer, request, timeoutMs, done));
     return readAnswers(request, said);
+  }
+
+  #callPeer(
+    peer: string,
+    request: unknown,
+    timeoutMs: number | undefined,
+    done: Completion<unknown>,
+  ): void {
+    const id = randomHex(this.#parts.random, 8);
+    tell(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done);
   }
 }
 
