@@ -25,8 +25,8 @@ export interface ShutdownParts extends Pick<FencingParts, 'warn'> {
   readonly node: ActorRef<NodeMessage>;
   readonly adoption: Adoption;
   readonly ownership: Ownership;
-  /** This host's domains that may have a QEMU, whether or not the agent has taken them over yet. */
-  readonly runningDomains: () => readonly string[];
+  /** This host's domains that may have a QEMU, and that `view` does not show yet. */
+  readonly unseenDomains: () => readonly string[];
   readonly placement: SpawnedPlacement;
 }
 
@@ -92,7 +92,7 @@ class ShutdownActor {
         state: state === 'running' || state === 'paused' ? state : 'other',
       }),
     );
-    const unseen = this.#parts.runningDomains().filter((name) => !view.guests.has(name));
+    const unseen = this.#parts.unseenDomains();
     const others = [...view.silent.keys(), ...adoption.opening, ...unseen].map(
       (name): LocalVm => ({ name, state: 'other' }),
     );

@@ -102,8 +102,8 @@ export class SpawnedVms {
       vms: parts.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
       timeoutMs: parts.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
     };
-    const runningDomains = (): readonly string[] => domains.runningHere(parts.self);
-    this.shutdown = host.spawn(shutdownActor({ ...parts, settings, runningDomains }));
+    const unseenDomains = (): readonly string[] => domains.runningHere(parts.view.guests);
+    this.shutdown = host.spawn(shutdownActor({ ...parts, settings, unseenDomains }));
     const run = this.run.bind(this);
     if (ends !== null) host.spawn(restartActor({ ...parts, known, ends, run, showObstacle }));
     if (ports.domains === undefined) return;

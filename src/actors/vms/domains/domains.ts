@@ -61,12 +61,14 @@ export class HostDomains {
     });
   }
 
-  /** The domains that `self` owns, and that may have a QEMU here. */
-  runningHere(self: string): readonly string[] {
-    const { ownership, ports } = this.#parts;
+  /** The domains that this host owns and that may have a QEMU here, except those that are `shown`. */
+  runningHere(shown: { has(vm: string): boolean }): readonly string[] {
+    const { self, ownership, ports } = this.#parts;
     return this.all()
       .map(([vm]) => vm)
-      .filter((vm) => ownership.get(vm)?.owner === self && ports.domains?.mayRun(vm));
+      .filter(
+        (vm) => !shown.has(vm) && ownership.get(vm)?.owner === self && ports.domains?.mayRun(vm),
+      );
   }
 
   list(): readonly DefinedDomain[] {
