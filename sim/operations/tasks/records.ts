@@ -1,4 +1,5 @@
 /** The drivers' records become unreadable, and the operator follows "A damaged record" in the manual. */
+import { PAUSE_CAUSE } from '../../../src/hypervisors/qemu/run-directory.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { runRecordsOf } from '../../hypervisor/qemu/run-directory.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -24,7 +25,8 @@ export function* damageRecord(op: Operator, entry: CatalogVm): Script {
   if (op.chance(50)) records.failing.add(path);
   else records.texts.set(path, '');
   for (const { process } of site.copies.on(host))
-    if (path === `${runRecordsOf(process).directory}/standing`) site.unknownPauses.add(process);
+    if (path === `${runRecordsOf(process).directory}/${PAUSE_CAUSE}`)
+      site.unknownPauses.add(process);
   site.damaged.add(host);
   site.world.sometimes(`a record in ${path.split('/')[3]} was damaged`);
   let isDeleted = false;

@@ -48,7 +48,7 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
 const RECORD = 'guest.json';
 const RELEASED = 'released.json';
 const PROTECTED = 'protected';
-const PAUSE_CAUSE = 'standing';
+export const PAUSE_CAUSE = 'standing';
 const SETTINGS = 'settings.json';
 
 /** The records in one run directory. */
