@@ -101,6 +101,8 @@ export function wholeAfterAll(state: SourceState): boolean {
 }
 
 export function keepAsking(state: SourceState): void {
+  // Only a restarted agent that found no process gives up. `isCopyGone` also covers an exit just
+  // before the destination resumed, when the post-copy stream may still report its end.
   if (state.phase === 'postcopy' && state.options.isGone) return endWithoutPages(state);
   askPeer(state);
   state.setTimer('outcome', ASK_AGAIN_US);
