@@ -12,6 +12,7 @@ import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
 import { filesOpenIn, inspectImage } from '../../src/hypervisors/image-files.ts';
 import { notesIn } from '../../src/hypervisors/libvirt/notes.ts';
 import { activeDomains, findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
+import { snapshotsIn } from '../../src/hypervisors/libvirt/real/snapshots.ts';
 import {
   allThreadsStopped,
   freeze,
@@ -236,4 +237,10 @@ test('a thaw takes effect once /proc can be read again, unless a freeze has foll
   await promised<void>((done) => freeze(frozenAgain, done));
   await until(() => !allThreadsStopped(thawed), 'the thaw takes effect');
   assert.ok(allThreadsStopped(frozenAgain));
+});
+
+test('snapshots that were set aside are not missing because their storage fails', async () => {
+  const store = snapshotsIn(dataDir);
+  assert.equal(store.has('u'), false);
+  await whileFailing(['statSync'], 'EIO', () => assert.ok(store.has('u')));
 });

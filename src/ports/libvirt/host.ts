@@ -126,6 +126,7 @@ export interface DomainNotes {
 
 /** The metadata that libvirt lacks during a migration, by the domain's UUID. It outlives the host. */
 export interface SnapshotStore {
+  /** Also true if that is unknown, so that `read` reports the failure. */
   has(uuid: string): boolean;
   read(uuid: string, done: Completion<readonly Snapshot[]>): void;
   write(uuid: string, snapshots: readonly Snapshot[], done: Completion<void>): void;

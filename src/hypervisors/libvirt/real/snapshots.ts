@@ -1,10 +1,12 @@
 /** Snapshots and checkpoints on a real host: libvirt's calls about them, and dwcp's own files. */
-import { existsSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { mkdir, open, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
 import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
 import { complete, promised } from '../../../util/promised.ts';
+import { attempt } from '../../../util/steps.ts';
+import { isThere } from '../../failed-reads.ts';
 import type { RpcChannel } from './rpc.ts';
 import { domain, int, text, type XdrReader } from './xdr.ts';
 
@@ -71,7 +73,10 @@ export function snapshotsIn(directory: string): SnapshotStore {
     await parent.sync().finally(() => parent.close());
   };
   return {
-    has: (uuid) => existsSync(pathOf(uuid)),
+    has: (uuid) => {
+      const found = attempt(() => isThere(pathOf(uuid)));
+      return !found.ok || found.value;
+    },
     read: (uuid, done) => complete(() => readFile(pathOf(uuid), 'utf8').then(JSON.parse), done),
     write: (uuid, snapshots, done) =>
       complete(() => write(pathOf(uuid), JSON.stringify(snapshots)), done),
