@@ -4,9 +4,10 @@
  */
 import { assert } from '../../util/assert.ts';
 import { getU64, putU64 } from '../consensus/sessions/command.ts';
-import { joined } from '../consensus/sessions/table.ts';
 
 const U64_BYTES = 8;
+const FIRST_CAPACITY = 256;
+const UTF8_BYTES_PER_UNIT_MAX = 3;
 const utf8 = new TextEncoder();
 const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /**
@@ -19,24 +20,26 @@ export function utf8Length(text: string): number {
 }
 
 export class ByteWriter {
-  readonly #parts: Uint8Array[] = [];
+  #bytes = new Uint8Array(FIRST_CAPACITY);
+  #length = 0;
 
   byte(value: number): this {
-    this.#parts.push(Uint8Array.of(value));
+    const at = this.#reserve(1);
+    this.#bytes[at] = value;
     return this;
   }
 
   number(value: number): this {
-    const bytes = new Uint8Array(U64_BYTES);
-    putU64(bytes, 0, value);
-    this.#parts.push(bytes);
+    const at = this.#reserve(U64_BYTES);
+    putU64(this.#bytes, at, value);
     return this;
   }
 
   name(text: string): this {
-    const bytes = utf8.encode(text);
-    assert(bytes.length <= NAME_BYTES_MAX, `a name of ${bytes.length} bytes`);
-    this.#parts.push(Uint8Array.of(bytes.length), bytes);
+    const at = this.#reserve(1);
+    const length = this.#utf8(text);
+    assert(length <= NAME_BYTES_MAX, 'a name has at most 255 bytes');
+    this.#bytes[at] = length;
     return this;
   }
 
@@ -49,20 +52,21 @@ export class ByteWriter {
     let end = Math.min(bytes.length, NAME_BYTES_MAX);
     // Do not split a UTF-8 character: its continuation bytes begin with the bits 10.
     while (end < bytes.length && ((bytes[end] ?? 0) & 0xc0) === 0x80) end -= 1;
-    this.#parts.push(Uint8Array.of(end), bytes.slice(0, end));
-    return this;
+    return this.byte(end).append(bytes.subarray(0, end));
   }
 
   /** A text that may be longer than a name, such as a certificate. */
   document(text: string): this {
-    const bytes = utf8.encode(text);
-    this.number(bytes.length).#parts.push(bytes);
+    const at = this.#reserve(U64_BYTES);
+    const length = this.#utf8(text);
+    putU64(this.#bytes, at, length);
     return this;
   }
 
   /** Appends what another writer has finished. */
   append(bytes: Uint8Array): this {
-    this.#parts.push(bytes);
+    const at = this.#reserve(bytes.length);
+    this.#bytes.set(bytes, at);
     return this;
   }
 
@@ -79,7 +83,27 @@ export class ByteWriter {
   }
 
   finish(): Uint8Array {
-    return joined(this.#parts);
+    return this.#bytes.slice(0, this.#length);
+  }
+
+  /** Writes the text without its length, and returns that length in bytes. */
+  #utf8(text: string): number {
+    const at = this.#reserve(text.length * UTF8_BYTES_PER_UNIT_MAX);
+    const { written } = utf8.encodeInto(text, this.#bytes.subarray(at));
+    this.#length = at + written;
+    return written;
+  }
+
+  /** Returns where the bytes begin. It may replace `#bytes`, so call it before reading that. */
+  #reserve(count: number): number {
+    const at = this.#length;
+    this.#length += count;
+    if (this.#length > this.#bytes.length) {
+      const larger = new Uint8Array(Math.max(this.#length, 2 * this.#bytes.length));
+      larger.set(this.#bytes);
+      this.#bytes = larger;
+    }
+    return at;
   }
 }
 
