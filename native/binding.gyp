@@ -58,6 +58,7 @@
         'binding/engine/engine_binding.cc',
         'binding/engine/engine_wrap.cc',
         'binding/engine/pipe_calls.cc',
+        'binding/engine/probe_calls.cc',
         'binding/engine/stream_release.cc',
         'engine/transfer/byte_transfer.cc',
         'engine/content_exchange.cc',
@@ -80,6 +81,7 @@
         'engine/stream/stream_pages.cc',
         'engine/stream/stream_rdma.cc',
         'engine/transfer/transfer.cc',
+        'engine/transfer/wire_probe.cc',
         # memory
         'binding/memory/memory_binding.cc',
         'binding/memory/page_set_wrap.cc',

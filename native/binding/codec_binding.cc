@@ -44,7 +44,11 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
       : ObjectWrap(info), chooser_(info[0].As<Napi::Number>().Uint32Value()) {}
 
  private:
-  void SetPolicy(const Napi::CallbackInfo& info) { chooser_.SetPolicy(PolicyFrom(info, 0)); }
+  void SetPolicy(const Napi::CallbackInfo& info) {
+    CodecPolicy policy = PolicyFrom(info, 0);
+    if (info[3].IsNumber()) policy.wire_bytes_per_sec = Wide(info[3]);
+    chooser_.SetPolicy(policy);
+  }
   Napi::Value Next(const Napi::CallbackInfo& info) {
     const CodecTrial trial = chooser_.Next(info[0].ToBoolean());
     Napi::Object out = ChoiceObject(info.Env(), trial.choice);

@@ -22,7 +22,6 @@ inline CodecPolicy PolicyFrom(const Napi::CallbackInfo& info, size_t first) {
   const std::string kind = info[first].As<Napi::String>();
   policy.kind = kind == "adaptive" ? CodecPolicy::Kind::kAdaptive
                 : kind == "fixed"  ? CodecPolicy::Kind::kFixed
-                : kind == "mixed"  ? CodecPolicy::Kind::kMixed
                                    : CodecPolicy::Kind::kRaw;
   policy.fixed = {CodecFrom(info[first + 1]), info[first + 2].As<Napi::Number>().Int32Value()};
   return policy;

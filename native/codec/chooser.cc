@@ -49,6 +49,7 @@ constexpr double kWireWeight = 0.2;
 // `spare_`. These constants grow that factor while the link stays busy, shrink it when the link has
 // unused capacity, and cap it.
 constexpr double kSpareGrowth = 1.05, kSpareLoss = 0.8, kSpareMost = 2;
+constexpr double kAlwaysCompressedBelow = kUsual[kLz4Step].rate / 2;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
 constexpr double kWireMax = 20e9;
 
@@ -74,6 +75,14 @@ CodecChooser::CodecChooser(uint32_t workers) : workers_(workers) {
   for (size_t step = kLz4Step; step + 1 < pairs_.size(); step++) {
     pairs_[step] = {usual(step), usual(step + 1)};
   }
+}
+
+void CodecChooser::SetPolicy(const CodecPolicy& policy) {
+  policy_ = policy;
+  if (policy.wire_bytes_per_sec == 0) return;
+  wire_rate_ = std::min(static_cast<double>(policy.wire_bytes_per_sec), kWireMax);
+  // The network may be slower than a bandwidth limit, so the first measurement replaces this rate.
+  wire_measured_ = false;
 }
 
 double CodecChooser::Share() const { return std::min(kPlanned, cpu_us_ / took_us_); }
@@ -109,24 +118,24 @@ size_t CodecChooser::BestStep() const {
     most = through;
     best = step;
   }
-  return best;
+  // A codec's measured time includes building the chunk, which sending it uncompressed takes too.
+  // So on a busy host even LZ4 can look slower than a slow wire, although it adds little.
+  const bool is_known_slow = policy_.wire_bytes_per_sec > 0 && wire_rate_ < kAlwaysCompressedBelow;
+  return is_known_slow ? std::max(best, kLz4Step) : best;
 }
 
 CodecChoice CodecChooser::Best() const {
   if (policy_.kind == CodecPolicy::Kind::kRaw) return kCodecLadder[0];
   if (policy_.kind == CodecPolicy::Kind::kFixed) return policy_.fixed;
-  if (policy_.kind == CodecPolicy::Kind::kMixed) return kCodecLadder[kZstdStep];
   return kCodecLadder[BestStep()];
 }
 
 CodecTrial CodecChooser::Next(bool is_link_waiting) {
-  const bool is_mixed = policy_.kind == CodecPolicy::Kind::kMixed;
-  if (!is_mixed && policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  size_t best = is_mixed ? kZstdStep : BestStep();
+  if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
+  size_t best = BestStep();
   // The best rate usually lies between two codecs: the stronger leaves the link idle, and the
   // weaker leaves the CPUs idle. Choosing by the queue mixes them so that both stay busy.
   if (is_link_waiting && best > kLz4Step) best--;
-  if (is_mixed) return {kCodecLadder[best], {}};
   const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};

@@ -21,7 +21,7 @@ class CodecChooser {
  public:
   explicit CodecChooser(uint32_t workers);
 
-  void SetPolicy(const CodecPolicy& policy) { policy_ = policy; }
+  void SetPolicy(const CodecPolicy& policy);
   const CodecPolicy& policy() const { return policy_; }
   // Returns the codec for the next chunk. Occasionally it also names a second codec (the "rival"),
   // which the caller runs on the same bytes for comparison. `is_link_waiting` says that the
@@ -61,8 +61,8 @@ class CodecChooser {
 
   CodecPolicy policy_;
   uint32_t workers_;
-  // The estimated link rate in bytes per second. It starts low, because compression is mostly
-  // enabled on slow links, and an estimate that is too low corrects itself.
+  // The estimated link rate in bytes per second. Unless the policy has one, it starts low, because
+  // compression is mostly enabled on slow links, and an estimate that is too low corrects itself.
   double wire_rate_ = 15e6;
   bool wire_measured_ = false;
   // Moving sums of the CPU time and the elapsed time spent on encoding. They start equal, which

@@ -31,10 +31,12 @@ struct CodecCost {
 };
 
 struct CodecPolicy {
-  enum class Kind : uint8_t { kRaw, kFixed, kMixed, kAdaptive };
+  enum class Kind : uint8_t { kRaw, kFixed, kAdaptive };
   Kind kind = Kind::kRaw;
   CodecChoice fixed;            // kFixed only
   uint64_t baseline_bytes = 0;  // kAdaptive only: memory per transfer for delta base pages
+  // kAdaptive only: the rate from which the chooser starts. 0 keeps its present estimate.
+  uint64_t wire_bytes_per_sec = 0;
 };
 
 }  // namespace dwcp

@@ -258,7 +258,7 @@ void Link::MeasureWire(uint64_t now_us) {
   if (took_us < kWireIntervalUs) return;
   const uint64_t chunks = counters_.chunks_sent - interval_.chunks;
   const uint64_t hungry = hungry_pulls_ - interval_.hungry_pulls;
-  const uint64_t acked_bytes = acked_bytes_ - interval_.acked_bytes;
+  const uint64_t acked_bytes = interval_.at_us > 0 ? acked_bytes_ - interval_.acked_bytes : 0;
   if (interval_.at_us > 0 && chunks > 0) {
     // If throughput is still rising, as in TCP slow start, it is only a lower bound on capacity.
     const bool grows = acked_bytes > interval_.acked_before + interval_.acked_before / 4;
@@ -274,6 +274,8 @@ void Link::Tick(uint64_t now_us) {
     if (!receiver->refusals().untold()) continue;
     for (Stream* stream : streams_) stream->AcksDue();
   }
+  // An interval must not include idle time, which would make the wire look slow.
+  if (senders_.empty() || streams_.empty() || !encodes()) interval_ = {};
   if (senders_.empty() || streams_.empty()) return;
   AskPaths();
   if (encodes()) MeasureWire(now_us);
@@ -353,7 +355,9 @@ void Link::RemoveSender(int handle) {
   for (auto it = senders_.begin(); it != senders_.end(); ++it) {
     if ((*it)->handle() != handle) continue;
     (*it)->Drop();
+    const bool held_pages = (*it)->probes();
     senders_.erase(it);
+    if (held_pages) Kick();
     return;
   }
 }

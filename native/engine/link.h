@@ -79,6 +79,10 @@ class Link {
   PathFacts Facts(size_t streams_max);
   // The policy applies from the next chunk that is built.
   void SetCodecPolicy(const CodecPolicy& policy);
+  // No page is sent while a WireProbe is open. So none may open while pages are being sent, which
+  // may be during a VM's downtime. It needs a TCP stream too.
+  bool MayProbe() const;
+  bool IsProbed() const;
   CodecChooser& chooser() { return chooser_; }
   bool encodes() const { return chooser_.policy().kind != CodecPolicy::Kind::kRaw; }
   // The content cache state, for both sending and receiving.

@@ -19,7 +19,12 @@ export interface CodecRun extends CodecChoice {
  * the times.
  */
 export interface CodecChooser {
-  setPolicy(kind: CodecPolicy['kind'], codec: string, level: number): void;
+  setPolicy(
+    kind: CodecPolicy['kind'],
+    codec: string,
+    level: number,
+    wireBytesPerSec?: number,
+  ): void;
   /**
    * The codec for the next chunk. If `rival` is set, the caller should also try it on the same
    * bytes for comparison. `isLinkWaiting` says that encoding is slower than the link.

@@ -11,6 +11,7 @@ import type {
   BulkTuning,
   PageReceiveCounters,
   PageSendCounters,
+  ProbeProgress,
   TcpInfo,
 } from '../ports/transport.ts';
 import { addon } from './addon.ts';
@@ -79,7 +80,11 @@ export interface NativeEngine {
     codec: string,
     level: number,
     baselineBytes: number,
+    wireBytesPerSec: number,
   ): void;
+  /** Returns a transfer, or null if the link cannot be probed now. */
+  openProbe(link: number, bytes: number): number | null;
+  probeProgress(transfer: number): ProbeProgress | null;
   /**
    * In transfers opened from now on, pages that the receiver's cache holds may be sent as hashes.
    */

@@ -180,6 +180,11 @@ export interface BulkLink {
   setCodecPolicy(policy: CodecPolicy): void;
   codecPolicy(): CodecPolicy;
   /**
+   * Sends `bytes` of filler, which the peer discards, to measure the network. Pages wait until the
+   * probe is closed. Null while a transfer of pages is open, and over RDMA. Absent if unsupported.
+   */
+  probe?(bytes: number): WireProbe | null;
+  /**
    * Lets transfers opened from now on skip pages that the receiver has cached: the receiver lists
    * those pages, and a sender whose policy is not `raw` sends only their hashes. Both hosts must
    * have announced a cache.
@@ -223,19 +228,38 @@ export interface BulkLink {
  * How pages are encoded.
  * - `raw`: unencoded, except that zero pages are sent as an index. Uses the least CPU per byte.
  * - `fixed`: always this codec and level, without deltas.
- * - `mixed`: zstd level 1, or LZ4 while the link waits for chunks, without deltas.
  * - `adaptive`: chosen per chunk, from the cost and gain of encoding and from the link's bandwidth.
  *   Pages that changed little are sent as deltas against the version that the peer acknowledged.
  */
 export type CodecPolicy =
   | { readonly kind: 'raw' }
   | { readonly kind: 'fixed'; readonly codec: 'lz4' | 'zstd'; readonly level: number }
-  | { readonly kind: 'mixed' }
   | {
       readonly kind: 'adaptive';
       /** Memory per transfer for the page versions that deltas refer to. Default 256 MiB. 0 disables deltas. */
       readonly baselineBytes?: number;
+      /** The lower of the network's rate and the bandwidth limit. Absent if neither is known. */
+      readonly wireBytesPerSec?: number;
+      readonly reason?: EncodingReason;
     };
+
+/**
+ * Why a link encodes: its network is slow, its mode says so, a migration does not converge, or only
+ * because of a bandwidth limit.
+ */
+export type EncodingReason = 'network' | 'mode' | 'convergence' | 'limit';
+
+/** See {@link BulkLink.probe}. */
+export interface WireProbe {
+  progress(): ProbeProgress;
+  close(): void;
+}
+
+export interface ProbeProgress {
+  readonly deliveredBytes: number;
+  /** The delivery rates that TCP measured so far, in bytes per second, oldest first. */
+  readonly rates: readonly number[];
+}
 
 export interface BulkLinkTuning {
   readonly congestionControl: CongestionControl;

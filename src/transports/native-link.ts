@@ -36,9 +36,11 @@ import type {
   PipeWriter,
   ReceiveEvent,
   SendEvent,
+  WireProbe,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
+import { openProbe, setCodecPolicy } from './native-encoding.ts';
 import { errorOf, transferClosed } from './native-errors.ts';
 import { NativePipeReader, NativePipeWriter, type PipeTransfer } from './native-pipes.ts';
 import {
@@ -50,9 +52,6 @@ import {
 } from './zero-counters.ts';
 
 const CHUNK_BYTES_MIN = 4096;
-/** The highest level of zstd. */
-const LEVEL_MAX = 22;
-const BASELINE_BYTES = 256 * 2 ** 20;
 const CHUNK_BYTES_MAX = 16 * 1024 * 1024;
 
 const SECRET_BYTES = 32;
@@ -107,17 +106,16 @@ export class NativeBulkLink implements BulkLink {
   }
 
   setCodecPolicy(policy: CodecPolicy): void {
-    const { kind } = policy;
-    const { codec, level } = kind === 'fixed' ? policy : { codec: '', level: 0 };
-    const baselineBytes = kind === 'adaptive' ? (policy.baselineBytes ?? BASELINE_BYTES) : 0;
-    assert(Number.isInteger(level) && level >= 0 && level <= LEVEL_MAX, `no level ${level}`);
-    assertSafeInteger(baselineBytes, 'baselineBytes');
-    this.#engine.setCodecPolicy(this.id, kind, codec, level, baselineBytes);
+    setCodecPolicy(this.#engine, this.id, policy);
     this.#policy = policy;
   }
 
   codecPolicy(): CodecPolicy {
     return this.#policy;
+  }
+
+  probe(bytes: number): WireProbe | null {
+    return openProbe(this.#engine, this.id, bytes);
   }
 
   shareDisk(contents: object): void {

@@ -6,7 +6,8 @@ import { startCluster } from '../util/cluster.ts';
 
 const MIB = 2 ** 20;
 async function onCluster(work: (a: DemoClient) => Promise<void>): Promise<void> {
-  const cluster = await startCluster({ settings: { link: { streams: 2 } } });
+  // Unless the mode is pinned, a limit alone makes the link encode.
+  const cluster = await startCluster({ settings: { link: { streams: 2, mode: 'datacenter' } } });
   try {
     const a = cluster.clients.get('a');
     assert.ok(a !== undefined);

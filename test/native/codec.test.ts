@@ -114,11 +114,28 @@ test('a link that waits for chunks gets the next cheaper codec, but never none',
   assert.equal(fast.next(true).codec, 'lz4');
 });
 
-test('the mixed policy takes zstd unless the link waits', () => {
+test("the first chunk's codec fits the rate that the policy names, until a slower one is measured", () => {
   const chooser = new CodecChooser(2);
-  chooser.setPolicy('mixed', 'none', 0);
-  assert.deepEqual(chooser.next(false), { codec: 'zstd', level: 1, rival: null });
-  assert.deepEqual(chooser.next(true), { codec: 'lz4', level: 1, rival: null });
+  const firstAt = (wireBytesPerSec: number): string => {
+    chooser.setPolicy('adaptive', 'none', 0, wireBytesPerSec);
+    const { codec, level } = chooser.next();
+    return `${codec}:${level}`;
+  };
+  assert.deepEqual([30e6, 118e6, 390e6].map(firstAt), ['zstd:9', 'zstd:3', 'zstd:1']);
+  chooser.acknowledged(390e6, 1e6, false);
+  firstAt(390e6);
+  chooser.acknowledged(30e6, 1e6, false);
+  assert.equal(chooser.best().level, 9);
+});
+
+test('a busy host still compresses for a wire that is known to be slow, until that is fast', () => {
+  const chooser = new CodecChooser(2);
+  chooser.setPolicy('adaptive', 'none', 0, 118e6);
+  const lz4 = run({ codec: 'lz4', level: 1 });
+  for (let i = 0; i < 200; i += 1) chooser.encoded(MIB, lz4.cpuUs / 0.02, lz4, null);
+  assert.equal(chooser.best().codec, 'lz4');
+  chooser.acknowledged(1180e6, 1e6, false);
+  assert.equal(chooser.best().codec, 'none');
 });
 
 test('a machine that stands still for two seconds changes little', () => {

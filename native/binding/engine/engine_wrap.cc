@@ -117,6 +117,8 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::OpenPipe>("openPipe"),
                       InstanceMethod<&EngineWrap::WritePipe>("writePipe"),
                       InstanceMethod<&EngineWrap::ReadPipe>("readPipe"),
+                      InstanceMethod<&EngineWrap::OpenProbe>("openProbe"),
+                      InstanceMethod<&EngineWrap::ProbeProgress>("probeProgress"),
                       InstanceMethod<&EngineWrap::SendBatch>("sendBatch"),
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),
@@ -271,6 +273,7 @@ void EngineWrap::SetMaxBandwidth(const Napi::CallbackInfo& info) {
 void EngineWrap::SetCodecPolicy(const Napi::CallbackInfo& info) {
   CodecPolicy policy = PolicyFrom(info, 1);
   policy.baseline_bytes = Wide(info, 4);
+  policy.wire_bytes_per_sec = Wide(info, 5);
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) link->SetCodecPolicy(policy);
 }

@@ -47,6 +47,8 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value OpenPipe(const Napi::CallbackInfo& info);
   Napi::Value WritePipe(const Napi::CallbackInfo& info);
   Napi::Value ReadPipe(const Napi::CallbackInfo& info);
+  Napi::Value OpenProbe(const Napi::CallbackInfo& info);
+  Napi::Value ProbeProgress(const Napi::CallbackInfo& info);
   Napi::Value SendBatch(const Napi::CallbackInfo& info);
   Napi::Value SendCounters(const Napi::CallbackInfo& info);
   Napi::Value ReceiveCounters(const Napi::CallbackInfo& info);

@@ -115,7 +115,8 @@ Stream::Pace Stream::Measure() const {
   tcp_info info{};
   socklen_t size = sizeof info;
   if (getsockopt(fd(), IPPROTO_TCP, TCP_INFO, &info, &size) < 0) return {};
-  return {info.tcpi_min_rtt == ~0u ? 0 : info.tcpi_min_rtt, by_rdma_ ? 0 : info.tcpi_delivery_rate};
+  return {info.tcpi_min_rtt == ~0u ? 0 : info.tcpi_min_rtt, by_rdma_ ? 0 : info.tcpi_delivery_rate,
+          info.tcpi_bytes_acked};
 }
 
 int Stream::SetCongestion(const std::string& name) {

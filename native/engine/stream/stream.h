@@ -50,6 +50,7 @@ class Stream final : public Pollable {
   struct Pace {
     uint64_t rtt_min_us = 0;
     uint64_t bytes_per_sec = 0;
+    uint64_t acked_bytes = 0;  // by the peer's kernel, since the connection began
   };
   Pace Measure() const;
   // Returns 0, or minus errno, as for an algorithm the kernel lacks. An empty name changes nothing.

@@ -83,6 +83,9 @@ CodecChooser& PageSender::chooser() const {
   return own_chooser_ != nullptr ? *own_chooser_ : link_->chooser();
 }
 
+// A probe's result decides how the first chunk is encoded, and pages beside it would distort it.
+bool PageSender::HasWork() { return batches_.HasWork() && !link_->IsProbed(); }
+
 bool PageSender::EncodesAhead() const { return chooser().policy().kind != CodecPolicy::Kind::kRaw; }
 
 uint32_t PageSender::NextChunkBytes() {

@@ -80,6 +80,8 @@ class Sender {
   // This sender's chunks travel over the link's oldest stream only, however the link is tuned.
   void UseOneStream() { one_stream_ = true; }
   bool uses_one_stream() const { return one_stream_; }
+  virtual bool sends_pages() const { return false; }
+  virtual bool probes() const { return false; }
   uint32_t StreamDown(int stream) { return core_.StreamDown(stream); }
   // After an RDMA stream fails, its zero-copy chunks are not resent while its writes may still
   // arrive. HoldsBack says whether there are such chunks, and Settled queues them for resending.
@@ -149,7 +151,8 @@ class PageSender final : public Sender {
 
  private:
   using Share = PageBatches::Share;
-  bool HasWork() override { return batches_.HasWork(); }
+  bool sends_pages() const override { return true; }
+  bool HasWork() override;
   bool EncodesAhead() const override;
   void Heard(const AckState& ack) override { batches_.Told(ack.refused); }
   bool Build(Buffer* buffer, Stream* stream) override;

@@ -20,8 +20,6 @@ export class KeptBulk {
   readonly #modes: LinkModes;
   #kept: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
   #maxBandwidth = 0;
-  /** Migrations that have forced stronger compression than the link mode would use. */
-  readonly #compressing = new Set<string>();
 
   constructor(links: LinksOptions, peer: string, modes: LinkModes) {
     this.#links = links;
@@ -43,21 +41,6 @@ export class KeptBulk {
   setMaxBandwidth(bytesPerSec: number): void {
     this.#maxBandwidth = bytesPerSec;
     this.#kept?.bulk.setMaxBandwidth(bytesPerSec);
-  }
-
-  /**
-   * Turns adaptive compression on for this link. It stays on until `endForcedCompression` has been
-   * called for every migration that asked for it.
-   */
-  forceCompression(migrationId: string): void {
-    this.#compressing.add(migrationId);
-    this.#kept?.bulk.setCodecPolicy({ kind: 'adaptive' });
-  }
-
-  endForcedCompression(migrationId: string): void {
-    if (this.#compressing.delete(migrationId) && this.#compressing.size === 0) {
-      this.#kept?.bulk.setCodecPolicy(this.#modes.settings.codec);
-    }
   }
 
   close(): void {

@@ -1,63 +1,124 @@
-/** Turns compression on or off for a link's transfers, where its mode alone does not decide. */
+/** Gathers the facts for the rule of `protocols/link/encoding.ts`, and applies its choice. */
 
 import type { LinkMode } from '../../ports/link-mode.ts';
-import type { BulkLink, CodecPolicy } from '../../ports/transport.ts';
-import type { PathSample } from '../../protocols/link/mode-path.ts';
+import type { BulkLink, WireProbe } from '../../ports/transport.ts';
 import {
-  BottleneckWatch,
-  type LinkLimit,
-  planSend,
-  type SendQuestion,
-} from '../../protocols/link/send-policy.ts';
+  chooseEncoding,
+  type EncodingFacts,
+  isWorthProbing,
+} from '../../protocols/link/encoding.ts';
+import type { PathSample } from '../../protocols/link/mode-path.ts';
+import { NetworkRate, PROBE_BYTES } from '../../protocols/link/network-rate.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinksOptions } from './spawn.ts';
 
-/**
- * On such a link, LZ4 leaves too many bytes and zstd may lack the CPU time to fill it. The adaptive
- * policy would need seconds to find that out.
- */
-const FOR_SLOW_NETWORK: CodecPolicy = { kind: 'mixed' };
-/** A separate object, by which the link knows why it compresses. */
-const FOR_LOW_LIMIT: CodecPolicy = { ...FOR_SLOW_NETWORK };
+/** A smaller transfer would gain less than the probe costs. */
+const PROBED_BYTES_MIN = 8 * PROBE_BYTES;
+const PROBE_LOOK_US = 5_000;
+
+type Settings = Pick<EncodingFacts, 'mode' | 'isPinned' | 'limitBytesPerSec'>;
 
 export class LinkCodec {
   readonly #links: LinksOptions;
   readonly #peer: string;
-  readonly #watch = new BottleneckWatch();
+  readonly #network = new NetworkRate();
+  /** The migrations that asked for encoding because they do not converge. */
+  readonly #forcing = new Set<string>();
+  #settings: Settings;
+  #bulk: BulkLink | null = null;
+  #probing: { readonly probe: WireProbe; readonly sinceUs: number } | null = null;
 
-  constructor(links: LinksOptions, peer: string) {
+  constructor(links: LinksOptions, peer: string, mode: LinkMode) {
     this.#links = links;
     this.#peer = peer;
+    this.#settings = { mode, isPinned: links.mode !== 'auto', limitBytesPerSec: 0 };
   }
 
-  /**
-   * In `hybrid` mode, picks what would deliver the new transfer soonest. In `datacenter` mode it
-   * starts raw, because compression would hide that the network has become faster.
-   */
-  willSend(bulk: BulkLink, mode: LinkMode, question: SendQuestion, context: LinkContext): void {
-    if (bulk.codecPolicy() === FOR_SLOW_NETWORK) bulk.setCodecPolicy({ kind: 'raw' });
-    if (mode !== 'hybrid') return;
-    const { codec, like, reason } = planSend(question);
-    bulk.setCodecPolicy(codec);
-    const fields = { peer: this.#peer, bytes: question.bytes, like };
-    context.effect(() => this.#links.log?.(fields, `chose the encoding of a transfer: ${reason}`));
+  /** Takes a new bulk link. What was learned over the last one is kept. */
+  prepare(bulk: BulkLink): void {
+    this.#bulk = bulk;
+    this.#apply();
   }
 
-  /** Called with each sample too, because a change of mode resets the codec. A pinned mode wins. */
-  followLimit(bulk: BulkLink, { compresses }: LinkLimit, policy: LinkMode | 'auto'): void {
-    const isWanted = compresses === true && policy === 'auto';
-    const codec = bulk.codecPolicy();
-    if (isWanted && codec.kind === 'raw') bulk.setCodecPolicy(FOR_LOW_LIMIT);
-    if (!isWanted && codec === FOR_LOW_LIMIT) bulk.setCodecPolicy({ kind: 'raw' });
+  set(changed: Partial<Settings>): void {
+    this.#settings = { ...this.#settings, ...changed };
+    this.#apply();
   }
 
-  /** A near network can still be slower than compression, as at 1 Gbit/s. */
-  sampled(bulk: BulkLink, { bytesPerSec }: PathSample, context: LinkContext): void {
-    if (!this.#watch.step(bytesPerSec) || bulk.codecPolicy().kind !== 'raw') return;
-    bulk.setCodecPolicy(FOR_SLOW_NETWORK);
-    const fields = { peer: this.#peer, bytesPerSec: bytesPerSec.most };
-    context.effect(() =>
-      this.#links.log?.(fields, 'compressing, because the network is the limit'),
-    );
+  /** Encodes until `endForcing`. False if the link encoded already. */
+  force(migrationId: string): boolean {
+    const wasRaw = chooseEncoding(this.#facts()).kind === 'raw';
+    this.#forcing.add(migrationId);
+    this.#apply();
+    return wasRaw;
+  }
+
+  endForcing(migrationId: string): void {
+    if (this.#forcing.delete(migrationId)) this.#apply();
+  }
+
+  /** Probes the network if need be, while the destination prepares for the transfer. */
+  willSend(bytes: number, context: LinkContext): void {
+    const nowUs = context.nowUs();
+    if (this.#probing !== null || this.#network.isTrusted(nowUs)) return;
+    if (bytes < PROBED_BYTES_MIN || !isWorthProbing(this.#facts())) return;
+    const probe = this.#bulk?.probe?.(PROBE_BYTES) ?? null;
+    if (probe === null) return;
+    this.#probing = { probe, sinceUs: nowUs };
+    this.#lookLater(context);
+  }
+
+  lookAtProbe(context: LinkContext): void {
+    if (this.#probing === null) return;
+    const { probe, sinceUs } = this.#probing;
+    if (!this.#network.probed(probe.progress(), sinceUs, context.nowUs())) {
+      return this.#lookLater(context);
+    }
+    // Pages wait until the probe is closed, so the first of them already get this choice.
+    this.#learned(context);
+    this.#endProbe();
+  }
+
+  sampled({ atUs, bytesPerSec }: PathSample, context: LinkContext): void {
+    this.#network.sampled(bytesPerSec, atUs);
+    this.#learned(context);
+  }
+
+  sessionEnded(): void {
+    this.#endProbe();
+    this.#network.doubt();
+  }
+
+  #lookLater(context: LinkContext): void {
+    context.setTimer('probe', context.nowUs() + PROBE_LOOK_US, { type: 'lookAtProbe' });
+  }
+
+  #endProbe(): void {
+    this.#probing?.probe.close();
+    this.#probing = null;
+  }
+
+  #learned(context: LinkContext): void {
+    const before = this.#bulk?.codecPolicy().kind;
+    this.#apply();
+    if (this.#bulk?.codecPolicy().kind === before) return;
+    const fields = { peer: this.#peer, bytesPerSec: this.#network.bytesPerSec };
+    const text =
+      before === 'raw'
+        ? 'compressing, because the network is the limit'
+        : 'no longer compressing, because the network is fast';
+    context.effect(() => this.#links.log?.(fields, text));
+  }
+
+  #facts(): EncodingFacts {
+    const networkBytesPerSec = this.#network.bytesPerSec;
+    return { ...this.#settings, networkBytesPerSec, isForced: this.#forcing.size > 0 };
+  }
+
+  /** Sets only a new policy, because the engine then drops its own estimate of the wire's rate. */
+  #apply(): void {
+    const policy = chooseEncoding(this.#facts());
+    if (JSON.stringify(policy) === JSON.stringify(this.#bulk?.codecPolicy())) return;
+    this.#bulk?.setCodecPolicy(policy);
   }
 }

@@ -116,11 +116,13 @@ export class Link {
         return context.effect(() => message.done(outcome));
       }
       case 'release':
-        return this.#bulk.endForcedCompression(message.migrationId);
+        return this.#modes.codec.endForcing(message.migrationId);
       case 'setMode':
         return this.#modes.setPolicy(message.policy, context);
       case 'willSend':
-        return this.#modes.willSend(message.bytes, context);
+        return this.#modes.codec.willSend(message.bytes, context);
+      case 'lookAtProbe':
+        return this.#modes.codec.lookAtProbe(context);
       case 'mode':
         return this.#modes.receive(message.what, context);
       case 'dial':
@@ -170,11 +172,8 @@ export class Link {
       }
       return problem === null ? succeeded(undefined) : failed(unsupported(problem));
     }
-    const { kind } = this.#modes.settings.codec;
-    if (kind === 'adaptive')
-      return failed(unsupported('the link already uses adaptive compression'));
-    this.#bulk.forceCompression(migrationId);
-    return succeeded(undefined);
+    if (this.#modes.codec.force(migrationId)) return succeeded(undefined);
+    return failed(unsupported('the link already uses adaptive compression'));
   }
 
   // ---- opening a session ------------------------------------------------------------------------

@@ -29,6 +29,7 @@ export type LinkMessage =
   | { readonly type: 'tick' }
   | { readonly type: 'lookForStreams'; readonly session: number }
   | { readonly type: 'climb' }
+  | { readonly type: 'lookAtProbe' }
   | { readonly type: 'mode'; readonly what: 'sample' | 'late' | 'look' }
   | { readonly type: 'flush' };
 

@@ -5,6 +5,7 @@ import type { LinkModeChange } from '../../api.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { ChunkTuner } from '../../protocols/link/chunk-tuner.ts';
+import type { LinkLimit } from '../../protocols/link/encoding.ts';
 import {
   MODE_LIMITS,
   ModeGovernor,
@@ -20,7 +21,6 @@ import {
   type ModeSwitchEffect,
   type ModeSwitchInput,
 } from '../../protocols/link/mode-switch.ts';
-import type { LinkLimit } from '../../protocols/link/send-policy.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { nextBeatUs } from '../host/beat.ts';
 import { LinkCodec } from './link-codec.ts';
@@ -61,19 +61,19 @@ const STALL_TOLD_US = 1_000_000;
 const ASSUMED: LinkMode = 'datacenter';
 
 export class LinkModes {
+  readonly codec: LinkCodec;
   readonly #options: LinkModesOptions;
   readonly #judge: ModeJudge;
   readonly #meter = new PathMeter();
   readonly #governor: ModeGovernor;
   readonly #switch: ModeSwitch;
-  readonly #codec: LinkCodec;
   #policy: ModePolicy;
   #settings: LinkSettings;
   #chunks: ChunkTuner;
   #carrying: Carrying | null = null;
   #peer: ModeView | null = null;
   #told: string | null = null;
-  #limit: LinkLimit = { bytesPerSec: 0 };
+  #limitBytesPerSec = 0;
   #decidedUs = 0;
   #detectedMs: number | null = null;
   #change: LinkModeChange | null = null;
@@ -90,7 +90,7 @@ export class LinkModes {
     this.#judge = new ModeJudge(links.modeRules ?? MODE_THRESHOLDS);
     this.#governor = new ModeGovernor(mode, links.modeRules ?? MODE_LIMITS);
     this.#switch = new ModeSwitch(mode, TIMEOUT_US);
-    this.#codec = new LinkCodec(links, options.peer);
+    this.codec = new LinkCodec(links, options.peer, mode);
     this.#settings = settingsOf(mode, links);
     this.#chunks = new ChunkTuner(this.#settings.chunk);
   }
@@ -100,14 +100,14 @@ export class LinkModes {
   }
 
   setLimit(limit: LinkLimit): void {
-    this.#limit = limit;
-    if (this.#carrying !== null) this.#codec.followLimit(this.#carrying.bulk, limit, this.#policy);
+    this.#limitBytesPerSec = limit.bytesPerSec;
+    this.codec.set({ limitBytesPerSec: limit.operatorsBytesPerSec ?? 0 });
   }
 
   /** Applies the current mode's settings to a new bulk link. */
   prepare(bulk: BulkLink): void {
     this.#tune(bulk, this.#settings);
-    bulk.setCodecPolicy(this.#settings.codec);
+    this.codec.prepare(bulk);
   }
 
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */
@@ -128,12 +128,14 @@ export class LinkModes {
     context.cancelTimer('mode-late');
     context.cancelTimer('mode-look');
     this.#isLooked = true;
+    this.codec.sessionEnded();
     this.#run({ type: 'linkLost', nowUs: context.nowUs() }, context);
   }
 
   setPolicy(policy: ModePolicy, context: LinkContext): void {
     if (policy === this.#policy) return;
     this.#policy = policy;
+    this.codec.set({ isPinned: policy !== 'auto' });
     this.#governor.asked();
     this.#report(context);
     if (this.#carrying === null) return;
@@ -178,7 +180,7 @@ export class LinkModes {
   #sample({ bulk, takePingUs }: Carrying, context: LinkContext): void {
     const nowUs = context.nowUs();
     const facts = bulk.pathFacts();
-    const limitBytesPerSec = this.#limit.bytesPerSec;
+    const limitBytesPerSec = this.#limitBytesPerSec;
     const sample = this.#meter.sample({ nowUs, facts, pingUs: takePingUs(), limitBytesPerSec });
     // On a slow path, even busy streams may go a whole interval without an acknowledgement.
     const isIdle =
@@ -188,8 +190,7 @@ export class LinkModes {
     if (sample === null) return;
     this.#judge.add(sample);
     this.#tuneChunks(bulk, sample);
-    this.#codec.followLimit(bulk, this.#limit, this.#policy);
-    if (this.#policy === 'auto') this.#codec.sampled(bulk, sample, context);
+    this.codec.sampled(sample, context);
     if (this.#options.dials) this.#consider(context);
     else this.#tellView(context);
   }
@@ -201,12 +202,6 @@ export class LinkModes {
     if (streams === 0) return;
     const way = { bytesPerSec: bytesPerSec.most, lossShare, streams };
     if (this.#chunks.step({ nowUs: atUs, ...way }) !== null) this.#tune(bulk, this.#settings);
-  }
-
-  willSend(bytes: number, context: LinkContext): void {
-    if (this.#carrying === null) return;
-    const question = { bytes, bytesPerSec: this.#judge.estimate().bytesPerSec.least };
-    this.#codec.willSend(this.#carrying.bulk, this.#switch.mode, question, context);
   }
 
   #view(): ModeView {
@@ -356,7 +351,7 @@ export class LinkModes {
         this.#chunks = new ChunkTuner(settings.chunk);
         return this.#tune(bulk, settings);
       case 'codecs':
-        bulk.setCodecPolicy(settings.codec);
+        this.codec.set({ mode });
         return null;
       case 'timeouts':
         this.#settings = settings;

@@ -5,7 +5,7 @@
 import type { dwcp } from '#wire';
 import type { LinkMode, LinkModeChange } from '../../api.ts';
 import type { BulkLink } from '../../ports/transport.ts';
-import type { LinkLimit } from '../../protocols/link/send-policy.ts';
+import type { LinkLimit } from '../../protocols/link/encoding.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 
@@ -46,7 +46,7 @@ export type LinkCommand =
    * Pings the peer. `onHeard` runs when the next frame arrives, or never if the link drops first.
    */
   | { readonly type: 'probe'; readonly onHeard: () => void }
-  /** Announces a transfer of `bytes` bytes, so that the link can choose a codec. */
+  /** Announces a transfer of `bytes` bytes, so that the link can measure its network first. */
   | { readonly type: 'willSend'; readonly bytes: number }
   | { readonly type: 'setMode'; readonly policy: LinkMode | 'auto' }
   /**

@@ -3,7 +3,6 @@
  * bucket, so the lowest limit wins: the link's own, any migration's, or the CPU cap.
  */
 
-import { isLowLimit } from '../../protocols/link/send-policy.ts';
 import type { NodeView } from '../view/view.ts';
 import type { LinkTable } from './links.ts';
 
@@ -19,8 +18,6 @@ export class BandwidthTable {
   readonly #default: number;
   readonly #ofPeer = new Map<string, number>();
   readonly #ofMigration = new Map<string, MigrationLimit>();
-  /** Migrations that began uncompressed. Compression would make a large VM's copy start over. */
-  readonly #begunRaw = new Set<string>();
   readonly #cpuCaps = new Map<string, number>();
 
   constructor(view: NodeView, links: LinkTable, defaultBytesPerSec: number) {
@@ -36,9 +33,7 @@ export class BandwidthTable {
   }
 
   setMigration(migrationId: string, peer: string, bytesPerSec: number): void {
-    const isNew = !this.#ofMigration.has(migrationId);
     this.#ofMigration.set(migrationId, { peer, bytesPerSec });
-    if (isNew && !this.#compresses(peer)) this.#begunRaw.add(migrationId);
     this.apply(peer);
   }
 
@@ -46,7 +41,6 @@ export class BandwidthTable {
     const limit = this.#ofMigration.get(migrationId);
     if (limit === undefined) return;
     this.#ofMigration.delete(migrationId);
-    this.#begunRaw.delete(migrationId);
     this.apply(limit.peer);
   }
 
@@ -66,23 +60,13 @@ export class BandwidthTable {
   apply(peer: string): void {
     const bytesPerSec = this.#effective(peer);
     this.#view.bandwidth.set(peer, bytesPerSec);
-    this.#links.setMaxBandwidth(peer, { bytesPerSec, compresses: this.#compresses(peer) });
-  }
-
-  /** The CPU cap does not count, because compression would lower it further. */
-  #compresses(peer: string): boolean {
-    const onLink = this.#migrationsTo(peer);
-    if (onLink.length === 0 || onLink.some(([id]) => this.#begunRaw.has(id))) return false;
-    return isLowLimit(this.#operatorsLimit(peer));
-  }
-
-  #migrationsTo(peer: string): readonly [string, MigrationLimit][] {
-    return [...this.#ofMigration].filter(([, limit]) => limit.peer === peer);
+    const operatorsBytesPerSec = this.#operatorsLimit(peer);
+    this.#links.setMaxBandwidth(peer, { bytesPerSec, operatorsBytesPerSec });
   }
 
   #operatorsLimit(peer: string): number {
     const limits = [this.#ofPeer.get(peer) ?? this.#default];
-    const onLink = this.#migrationsTo(peer);
+    const onLink = [...this.#ofMigration].filter(([, limit]) => limit.peer === peer);
     // The low limit of a held migration must not slow down the others for hours.
     const active = onLink.filter(([migrationId]) => !this.#view.isHolding(migrationId));
     for (const [, limit] of active.length > 0 ? active : onLink) limits.push(limit.bytesPerSec);

@@ -1,7 +1,7 @@
 /** The links that are up, by peer. */
 import type { dwcp } from '#wire';
 import type { LinkMode } from '../../api.ts';
-import type { LinkLimit } from '../../protocols/link/send-policy.ts';
+import type { LinkLimit } from '../../protocols/link/encoding.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { SessionLink } from '../migration/shell.ts';
@@ -10,6 +10,8 @@ import type { NodeView } from '../view/view.ts';
 export class LinkTable {
   readonly #view: NodeView;
   readonly #links = new Map<string, SessionLink>();
+  /** The size of the latest transfer to each peer whose link was down when it began. */
+  readonly #unannounced = new Map<string, number>();
 
   constructor(view: NodeView) {
     this.#view = view;
@@ -47,8 +49,17 @@ export class LinkTable {
     this.#links.get(peer)?.link.tell({ type: 'send', envelope });
   }
 
+  /** In a large cluster the link may not exist yet. It is then told by `announce`. */
   willSend(peer: string, bytes: number): void {
-    this.#links.get(peer)?.link.tell({ type: 'willSend', bytes });
+    this.#unannounced.set(peer, bytes);
+    this.announce(peer);
+  }
+
+  announce(peer: string): void {
+    const [bytes, link] = [this.#unannounced.get(peer), this.#links.get(peer)?.link];
+    if (bytes === undefined || link === undefined) return;
+    this.#unannounced.delete(peer);
+    link.tell({ type: 'willSend', bytes });
   }
 
   setMode(peer: string, policy: LinkMode | 'auto'): void {

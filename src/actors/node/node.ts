@@ -117,6 +117,7 @@ export class NodeState {
         const link = this.#links.up(message);
         this.#bandwidth.apply(peer);
         this.#modes.apply(peer);
+        this.#links.announce(peer);
         return this.#sessions.tellPeers(peer, { type: 'linkUp', link, peerRestarted });
       }
       case 'linkDown': {

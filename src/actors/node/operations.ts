@@ -70,8 +70,8 @@ export class Operations {
     const crowded = refusalToHold(agreed.value, to, sessions.heldTransfersTo(to));
     if (crowded !== null) return queue.settle(migrationId, crowded, context);
     const terms = { ...agreed.value, digestKey: newDigestKey(this.#parts.options.random) };
-    links.willSend(to, bytesOf(terms));
     bandwidth.setMigration(terms.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
+    links.willSend(to, bytesOf(terms));
     const { reference } = guest;
     const { flags } = this.#parts.options.view;
     const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');

@@ -1,6 +1,6 @@
 /** The settings of each link mode. A value that the operator fixed holds in every mode. */
 import type { LinkMode } from '../../ports/link-mode.ts';
-import type { CodecPolicy, CongestionControl } from '../../ports/transport.ts';
+import type { CongestionControl } from '../../ports/transport.ts';
 
 /**
  * The operator's settings for all links. `auto` takes the value from each link's mode, which is a
@@ -29,7 +29,6 @@ export interface LinkSettings {
   readonly streams: StreamBounds;
   readonly congestionControl: CongestionControl;
   readonly chunk: ChunkBounds;
-  readonly codec: CodecPolicy;
   /** A stream is closed if sent data stays unacknowledged for this long. */
   readonly unreadTimeoutMs: number;
   /** The link is considered lost if nothing is received from the peer for this long. */
@@ -49,8 +48,6 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     // Large chunks, because each costs a thread wake-up, and resending one is cheap on this
     // network.
     chunk: { startBytes: MIB, minBytes: 256 * KIB, maxBytes: MIB },
-    // The network is faster than compression, so pages are sent raw.
-    codec: { kind: 'raw' },
     unreadTimeoutMs: 15_000,
     silenceMs: 5_000,
   },
@@ -59,7 +56,6 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     streams: { start: 6, min: 2, max: 64 },
     congestionControl: 'bbr',
     chunk: { startBytes: 512 * KIB, minBytes: 64 * KIB, maxBytes: MIB },
-    codec: { kind: 'adaptive' },
     unreadTimeoutMs: 20_000,
     silenceMs: 10_000,
   },
@@ -73,7 +69,6 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     // Small chunks reduce both the resend after a broken stream and head-of-line blocking. Much
     // smaller ones compress badly: at 16 KiB they take a quarter more bytes.
     chunk: { startBytes: 256 * KIB, minBytes: 256 * KIB, maxBytes: MIB },
-    codec: { kind: 'adaptive' },
     // Long enough for a routing change to settle, after which the streams simply continue.
     unreadTimeoutMs: 30_000,
     silenceMs: 15_000,

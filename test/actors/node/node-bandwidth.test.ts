@@ -14,7 +14,7 @@ interface Wire {
   readonly table: BandwidthTable;
   /** The last bandwidth limit set on each peer's link. Absent if none was set. */
   readonly rates: Map<string, number>;
-  readonly compresses: Map<string, boolean | undefined>;
+  readonly operators: Map<string, number | undefined>;
   up(peer: string, bulk?: BulkLink): void;
 }
 
@@ -22,7 +22,7 @@ function wire(defaultBytesPerSec: number = 0): Wire {
   const view = new NodeView();
   const links = new LinkTable(view);
   const rates = new Map<string, number>();
-  const compresses: Wire['compresses'] = new Map();
+  const operators: Wire['operators'] = new Map();
   const table = new BandwidthTable(view, links, defaultBytesPerSec);
   const up = (peer: string, bulk: BulkLink = {} as BulkLink): void => {
     const link: ActorRef<LinkCommand> = {
@@ -31,14 +31,14 @@ function wire(defaultBytesPerSec: number = 0): Wire {
       tell: (command) => {
         if (command.type !== 'setMaxBandwidth') return 'accepted';
         rates.set(peer, command.bytesPerSec);
-        compresses.set(peer, command.compresses);
+        operators.set(peer, command.operatorsBytesPerSec);
         return 'accepted';
       },
     };
     links.up({ type: 'linkUp', peer, bulk, link, peerRestarted: false, features: [] });
     table.apply(peer);
   };
-  return { view, table, rates, compresses, up };
+  return { view, table, rates, operators, up };
 }
 
 test('a limit of a migration holds while it runs, changes at once, and ends with it', () => {
@@ -115,29 +115,30 @@ test('the CPU limit holds the links that send, and leaves an idle one room to be
   assert.equal(rates.get('b'), 100e6);
 });
 
-test('a migration that starts under a low limit is compressed whenever the limit is low', () => {
-  const { table, compresses, up } = wire();
+test("a link is told the operator's limit beside the CPU cap, since only that calls for encoding", () => {
+  const { table, rates, operators, up } = wire();
   up('b');
   table.setCpuCap('b', 50e6);
   const under = (bytesPerSec: number) => {
     table.setMigration('m1', 'b', bytesPerSec);
-    return compresses.get('b');
+    return [rates.get('b'), operators.get('b')];
   };
-  assert.deepEqual([30e6, 500e6, 0, 30e6].map(under), [true, false, false, true]);
+  assert.deepEqual(under(0), [50e6, 0]);
+  assert.deepEqual(under(500e6), [50e6, 500e6]);
+  assert.deepEqual(under(30e6), [30e6, 30e6]);
   table.forget('m1');
-  assert.equal(compresses.get('b'), false);
+  assert.equal(operators.get('b'), 0);
 });
 
-test('a low limit makes no copy start over', () => {
-  const { table, compresses, up } = wire();
-  up('b');
-  table.setMigration('m1', 'b', 0);
-  table.setMigration('m1', 'b', 30e6);
-  table.setMigration('m2', 'b', 30e6);
-  assert.equal(compresses.get('b'), false);
-  table.forget('m1');
-  assert.equal(compresses.get('b'), false);
-  table.forget('m2');
-  table.setMigration('m3', 'b', 30e6);
-  assert.equal(compresses.get('b'), true);
+test('a link that comes up for a migration is told of its transfer, once', () => {
+  const links = new LinkTable(new NodeView());
+  const told: LinkCommand[] = [];
+  const tell = (command: LinkCommand) => (told.push(command) > 0 ? 'accepted' : 'full');
+  const link: ActorRef<LinkCommand> = { path: '/link-b', incarnation: 1, tell };
+  links.willSend('b', 2 ** 30);
+  const bulk = {} as BulkLink;
+  links.up({ type: 'linkUp', peer: 'b', bulk, link, peerRestarted: false, features: [] });
+  links.announce('b');
+  links.announce('b');
+  assert.deepEqual(told, [{ type: 'willSend', bytes: 2 ** 30 }]);
 });

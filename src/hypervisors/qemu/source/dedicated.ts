@@ -7,7 +7,12 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import { call, type Steps } from '../../../util/steps.ts';
 
 export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkState {
-  return { isRaw: link.codecPolicy().kind === 'raw', isLimited: (maxBandwidth?.() ?? 0) > 0 };
+  const policy = link.codecPolicy();
+  return {
+    isRaw: policy.kind === 'raw',
+    isLimited: (maxBandwidth?.() ?? 0) > 0,
+    encodesForLimit: policy.kind === 'adaptive' && policy.reason === 'limit',
+  };
 }
 
 /** A failure is returned, not thrown, because the engine can still carry the stream. */

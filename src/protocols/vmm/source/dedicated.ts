@@ -14,25 +14,30 @@ export interface LinkState {
   /** The link sends pages as they are, without compression or deduplication. */
   readonly isRaw: boolean;
   readonly isLimited: boolean;
+  /** Only its bandwidth limit makes the link encode. Default false. */
+  readonly encodesForLimit?: boolean;
 }
 
 /**
- * Below this rate, compression is worth a new start. The link cannot notice that by itself, because
- * it measures only what the engine sends. At 1 Gbit/s it would compress too, but the lost seconds
- * could then make the migration slower than QEMU alone.
+ * Below this rate, compression is worth a new start. The link cannot notice that a network has
+ * slowed down since its probe, because it measures only what the engine sends. At 1 Gbit/s the lost
+ * seconds could make the migration slower than QEMU alone.
  */
 const START_OVER_BELOW_BYTES_PER_SEC = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
 const MEASURED_US = 2_000_000;
 
-/** Why the link needs the pages taken out of the stream now, or null if it does not. */
+/**
+ * Why the link needs the pages taken out of the stream now, or null if it does not. An operator who
+ * lowers a limit midway wants less traffic, and not a second copy.
+ */
 export function needsPages(link: LinkState): string | null {
-  return link.isRaw ? null : 'the link compresses';
+  return link.isRaw || link.encodesForLimit ? null : 'the link compresses';
 }
 
 /** Why the link needs the engine now, or null if it does not. */
 export function needsEngine(link: LinkState, sent?: DedicatedCounters): string | null {
-  if (link.isLimited) return 'the link has a bandwidth limit';
+  if (link.isLimited || link.encodesForLimit) return 'the link has a bandwidth limit';
   if (!link.isRaw) return needsPages(link);
   if (sent === undefined || sent.networkUs < MEASURED_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;

@@ -6,6 +6,7 @@ import {
   StreamSource,
   type StreamTag,
 } from '../../../../src/protocols/qemu/source/stream.ts';
+import type { LinkState } from '../../../../src/protocols/vmm/source/dedicated.ts';
 import { DwcpError } from '../../../../src/util/errors.ts';
 import { Bench, REFUSAL, TIMEOUT } from './bench.ts';
 
@@ -175,13 +176,15 @@ test("a dedicated connection that breaks starts the copy over, but an operator's
 
 test('a stream that is to be staged later starts over for compression, but not for a limit', () => {
   const options = { socketPath: '/out', route: 'wholeWhileRaw' as const, maxDowntimeMs: 100 };
-  const after = (isRaw: boolean): string | null =>
+  const after = (link: Omit<LinkState, 'isLimited'>): string | null =>
     startsOver(
       new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options))
         .send({ type: 'round', nowUs: 0 })
-        .send({ type: 'linkChecked', link: { isRaw, isLimited: true }, sent: undefined }),
+        .send({ type: 'linkChecked', link: { ...link, isLimited: true }, sent: undefined }),
     );
-  assert.deepEqual([after(true), after(false)], [null, 'the link compresses']);
+  assert.equal(after({ isRaw: true }), null);
+  assert.equal(after({ isRaw: false }), 'the link compresses');
+  assert.equal(after({ isRaw: false, encodesForLimit: true }), null);
 });
 
 test("a pause that two passes follow is the operator's, even if QEMU finishes before it is read", () => {

@@ -1,0 +1,65 @@
+/**
+ * The rule for a link's encoding. Pages are encoded while the wire limits a transfer, be it the
+ * network or a bandwidth limit, and go raw while the processors do. The engine then picks each
+ * chunk's codec (`native/codec/chooser.h`).
+ */
+import type { LinkMode } from '../../ports/link-mode.ts';
+import type { CodecPolicy, EncodingReason } from '../../ports/transport.ts';
+
+/** Both are in bytes per second, and 0 is unlimited. */
+export interface LinkLimit {
+  readonly bytesPerSec: number;
+  /**
+   * The same without the CPU limit, which encoding would only lower further. Absent on a relay's
+   * link, which carries no pages.
+   */
+  readonly operatorsBytesPerSec?: number;
+}
+
+export interface EncodingFacts {
+  readonly mode: LinkMode;
+  /** This host's operator chose the link's mode. */
+  readonly isPinned: boolean;
+  /** Null while unknown. */
+  readonly networkBytesPerSec: number | null;
+  /** 0 is unlimited. */
+  readonly limitBytesPerSec: number;
+  /** A migration that does not converge has asked for encoding. */
+  readonly isForced: boolean;
+}
+
+/** About what one core encodes. A wire that carries more gains little, and loses zero-copy. */
+const ENCODE_BYTES_PER_SEC = 400e6;
+
+export function isSlow(bytesPerSec: number): boolean {
+  return bytesPerSec < ENCODE_BYTES_PER_SEC;
+}
+
+export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
+  const reason = reasonToEncode(facts);
+  if (reason === null) return { kind: 'raw' };
+  const wire = Math.min(facts.networkBytesPerSec ?? Infinity, facts.limitBytesPerSec || Infinity);
+  return { kind: 'adaptive', reason, ...(wire < Infinity && { wireBytesPerSec: wire }) };
+}
+
+/**
+ * Whether a probe of the network could change the choice. A longer path is not probed, because TCP
+ * needs too long to find its rate.
+ */
+export function isWorthProbing({ mode, isPinned, limitBytesPerSec }: EncodingFacts): boolean {
+  return mode === 'datacenter' && !isPinned && !isLow(limitBytesPerSec);
+}
+
+function reasonToEncode(facts: EncodingFacts): EncodingReason | null {
+  const { mode, networkBytesPerSec: network } = facts;
+  if (facts.isForced) return 'convergence';
+  if (mode === 'internet') return 'mode';
+  if (mode === 'datacenter' && facts.isPinned) return null;
+  if (network === null && mode === 'hybrid') return 'mode';
+  if (network !== null && isSlow(network)) return 'network';
+  return isLow(facts.limitBytesPerSec) ? 'limit' : null;
+}
+
+function isLow(limitBytesPerSec: number): boolean {
+  return limitBytesPerSec > 0 && isSlow(limitBytesPerSec);
+}

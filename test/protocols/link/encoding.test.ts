@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  chooseEncoding,
+  type EncodingFacts,
+  isWorthProbing,
+} from '../../../src/protocols/link/encoding.ts';
+
+const FRESH: EncodingFacts = {
+  mode: 'datacenter',
+  isPinned: false,
+  networkBytesPerSec: null,
+  limitBytesPerSec: 0,
+  isForced: false,
+};
+
+/** `raw`, or the reason to encode and the wire's rate in MB/s. */
+function chosen(facts: Partial<EncodingFacts>): string {
+  const policy = chooseEncoding({ ...FRESH, ...facts });
+  if (policy.kind !== 'adaptive') return policy.kind;
+  const { reason, wireBytesPerSec: wire } = policy;
+  return `${reason} at ${wire === undefined ? 'any rate' : wire / 1e6}`;
+}
+
+test('pages are encoded while the network or a limit is slower than the processors', () => {
+  assert.equal(chosen({}), 'raw');
+  assert.equal(chosen({ networkBytesPerSec: 1180e6 }), 'raw');
+  assert.equal(chosen({ networkBytesPerSec: 118e6 }), 'network at 118');
+  assert.equal(chosen({ limitBytesPerSec: 500e6 }), 'raw');
+  assert.equal(chosen({ limitBytesPerSec: 30e6 }), 'limit at 30');
+  assert.equal(chosen({ networkBytesPerSec: 1180e6, limitBytesPerSec: 30e6 }), 'limit at 30');
+  assert.equal(chosen({ networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 }), 'network at 30');
+  assert.equal(chosen({ networkBytesPerSec: 12e6, limitBytesPerSec: 30e6 }), 'network at 12');
+});
+
+test('a hybrid link counts as slow until it has been fast', () => {
+  for (const isPinned of [false, true]) {
+    const hybrid = { mode: 'hybrid', isPinned } as const;
+    assert.equal(chosen(hybrid), 'mode at any rate');
+    assert.equal(chosen({ ...hybrid, networkBytesPerSec: 300e6 }), 'network at 300');
+    assert.equal(chosen({ ...hybrid, networkBytesPerSec: 1180e6 }), 'raw');
+  }
+});
+
+test('an internet link always encodes, and a pinned datacenter link only for convergence', () => {
+  assert.equal(chosen({ mode: 'internet', networkBytesPerSec: 1180e6 }), 'mode at 1180');
+  const pinned = { isPinned: true, networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 };
+  assert.equal(chosen(pinned), 'raw');
+  assert.equal(chosen({ ...pinned, isForced: true }), 'convergence at 30');
+});
+
+test('the network is probed only if its rate could change the choice', () => {
+  const isProbed = (facts: Partial<EncodingFacts>): boolean =>
+    isWorthProbing({ ...FRESH, ...facts });
+  assert.ok(isProbed({}) && isProbed({ limitBytesPerSec: 500e6 }));
+  assert.ok(!isProbed({ limitBytesPerSec: 30e6 }));
+  assert.ok(!isProbed({ isPinned: true }));
+  assert.ok(!isProbed({ mode: 'internet' }));
+});

@@ -1,0 +1,38 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { until } from '../util/until.ts';
+import { assertEqualMemory, MIB, move, pairUp, someKeys } from './bulk-pair.ts';
+
+for (const keys of [null, someKeys()]) {
+  const kind = keys === null ? 'unencrypted' : 'encrypted';
+  test(`the peer discards a probe's filler, and pages wait for its end (${kind})`, async (t) => {
+    const pair = await pairUp({ streams: 2, keys });
+    t.after(() => pair.close());
+    const probe = pair.source.probe?.(4 * MIB) ?? assert.fail('an idle link can be probed');
+    assert.equal(pair.source.probe?.(MIB), null, 'one probe at a time');
+    const moving = move(pair, 4 * MIB);
+    await until(() => probe.progress().deliveredBytes >= 4 * MIB, 'the filler is delivered');
+    await until(() => pair.target.counters().wireBytesReceived >= 4 * MIB, 'the filler is read');
+    assert.ok(probe.progress().rates.length > 0);
+    assert.equal(pair.target.counters().chunksLanded, 0);
+    assert.ok(pair.source.counters().wireBytesSent < 4.1 * MIB, 'only the filler was sent');
+    probe.close();
+    assert.equal(pair.source.probe?.(MIB), null, 'a probe would stall the pages');
+    assertEqualMemory(await moving);
+    assert.deepEqual(pair.lost, []);
+  });
+}
+
+test('a probe survives the end of its stream and of its link', async (t) => {
+  const pair = await pairUp({ streams: 2 });
+  t.after(() => pair.close());
+  const probe = pair.source.probe?.(64 * MIB) ?? assert.fail('an idle link can be probed');
+  pair.streams[0]?.close();
+  const moving = move(pair, MIB);
+  probe.close();
+  assertEqualMemory(await moving);
+  const last = pair.source.probe?.(MIB) ?? assert.fail('the other stream can be probed');
+  pair.source.close();
+  assert.deepEqual(last.progress(), { deliveredBytes: 0, rates: [] });
+  last.close();
+});
