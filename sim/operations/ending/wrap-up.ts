@@ -126,9 +126,7 @@ function* startAll(op: Operator, custody: Custody): Script<string | null> {
     const obstacle = yield* bringUp(op, name);
     if (obstacle !== null) return `${name} does not start: ${obstacle}`;
   }
-  // The manual has the operator look for processes on a host that lost its records.
-  for (const copy of copies.living)
-    if (copy.isForgotten && !copies.isListed(copy)) copies.kill(copy);
+  copies.killForgotten(copies.living);
   return vms.map(({ name }) => custody.unsettled(name)).find((problem) => problem !== null) ?? null;
 }
 

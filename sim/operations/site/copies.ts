@@ -72,6 +72,11 @@ export class Copies {
     copy.process.kill();
   }
 
+  /** The manual has the operator look for processes on a host that lost its records. */
+  killForgotten(copies: readonly Copy[]): void {
+    for (const copy of copies) if (copy.isForgotten && !this.isListed(copy)) this.kill(copy);
+  }
+
   #noteStarts(): void {
     const { world } = this.#agents;
     const { nextInstance } = this.#agents.guests(world.hostAt(0)).world;
