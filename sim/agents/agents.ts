@@ -67,6 +67,8 @@ export class SimAgents {
   readonly dismissed: Set<string> = new Set();
   /** Hosts whose agent has halted. */
   readonly halted: Set<string> = new Set();
+  /** Hosts whose configuration names no peers, as after `dwcp join`. They have only the log's addresses. */
+  readonly withoutPeers: Set<SimHost> = new Set();
   readonly #options: AgentOptions;
   readonly #guests = new Map<string, HostGuests>();
   /** The content caches, which are on disk and so survive agent restarts. */
@@ -125,6 +127,7 @@ export class SimAgents {
 
   /** The peers in a host's configuration. */
   peersOf(host: SimHost): readonly PeerAddress[] {
+    if (this.withoutPeers.has(host)) return [];
     const { strangers } = this.#options;
     return this.world.hosts
       .filter((other) => other !== host)

@@ -1,5 +1,6 @@
 /** The museum's bugs. Each `source` points to a report that the bug happened, or could happen. */
 import type { Bug } from './bug.ts';
+import { clusterBugs } from './cluster-bugs.ts';
 import { fleetBugs } from './fleet-bugs.ts';
 import { ownBugs } from './own-bugs.ts';
 import { pbftBugs } from './pbft-bugs.ts';
@@ -248,4 +249,5 @@ export const bugs: readonly Bug[] = [
   ...pbftBugs,
   ...fleetBugs,
   ...ownBugs,
+  ...clusterBugs,
 ];

@@ -45,6 +45,8 @@ const SHARES = {
   backups: 15,
   /** The QEMU VMs are libvirt's domains. */
   domains: 30,
+  /** The run ends with long sequences that faults at random do not produce. */
+  epilogue: 8,
 } as const;
 
 export type Feature = keyof typeof SHARES;

@@ -97,6 +97,8 @@ export class SimQemu extends GuestProcess {
 
   /** Changes the run state, and emits RESUME or STOP if the VM starts or stops running. */
   enter(state: RunState): void {
+    if (state === 'finish-migrate' && this.runState === 'restore-vm')
+      return this.exit("invalid runstate transition: 'restore-vm' -> 'finish-migrate'");
     const runs = state === 'running';
     if (!runs) this.#pausedAs = state;
     if (runs === this.runs) return;

@@ -8,6 +8,7 @@ export const RUN_STATES = [
   'finish-migrate',
   'postmigrate',
   'shutdown',
+  'restore-vm',
 ] as const;
 export type RunState = (typeof RUN_STATES)[number];
 

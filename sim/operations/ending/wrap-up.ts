@@ -19,6 +19,7 @@ import { needsRepair, repair } from '../tasks/repair.ts';
 import { recoverNeedlessly, restoreVm } from './backups.ts';
 import { demand, holds } from './demand.ts';
 import { drill } from './drills.ts';
+import { epilogue } from './epilogue/epilogue.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { mishap } from './mishaps.ts';
 import { shutdownDrill } from './reboots.ts';
@@ -95,6 +96,12 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     yield* recoverNeedlessly(op);
     yield* restoreVm(op);
     yield* demand(op, 'way-out', 90, () => startAll(op, custody));
+  }
+  if (site.features.has('epilogue')) {
+    yield* epilogue(site, function* () {
+      yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
+      yield* demand(op, 'way-out', 90, () => startAll(op, custody));
+    });
   }
   return null;
 }

@@ -67,7 +67,7 @@ export class Site {
   readonly failingBoots: Set<SimHost> = new Set();
   /** True while no faults are injected: before and after the fault phase. */
   isCalm = true;
-  /** A quorum of the voters was reinstalled, so there may be two clusters. */
+  /** A quorum of the voters was reinstalled, or two hosts recovered separately, so there may be two clusters. */
   isBootstrappedTwice = false;
 
   constructor(world: World, features: ReadonlySet<Feature>) {

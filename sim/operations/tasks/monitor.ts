@@ -32,15 +32,22 @@ export function resume(op: Operator, vm: string): void {
   qemu.run('cont');
 }
 
-/** The overlay lies beside the image that it covers. The VM may crash before the log knows of it. */
-export function* takeSnapshot(op: Operator, vm: CatalogVm): Script {
+/** The overlay lies beside the image that it covers. Returns whether QEMU has taken it. */
+export function snapshot(op: Operator, vm: CatalogVm): boolean {
   const { world, journal } = op.site;
   const qemu = runningQemu(op, vm.name);
   const [top] = qemu?.block.images ?? [];
-  if (qemu === undefined || top === undefined || vm.domain !== undefined) return;
+  if (qemu === undefined || top === undefined || vm.domain !== undefined) return false;
   const file = `${posix.dirname(top.path)}/${vm.name}-${world.nowUs}.qcow2`;
-  if (!qemu.run('blockdev-snapshot-sync', { device: 'vda', 'snapshot-file': file }).ok) return;
+  if (!qemu.run('blockdev-snapshot-sync', { device: 'vda', 'snapshot-file': file }).ok)
+    return false;
   journal.note('snapshot', qemu.simHost, { vm: vm.name, file });
+  return true;
+}
+
+/** The VM may crash before the log knows of its snapshot. */
+export function* takeSnapshot(op: Operator, vm: CatalogVm): Script {
+  if (!snapshot(op, vm)) return;
   yield* op.sleep(0, op.chance(50) ? 0.1 : 3);
   if (op.chance(25)) for (const copy of op.site.copies.of(vm.name)) op.site.copies.kill(copy);
   if (op.chance(60)) yield* restart(op, vm.name);
