@@ -30,6 +30,7 @@ export function* rebuildAndSplit(op: Operator): Script {
   yield* restartRestoredVm(op, keeper);
   yield* stop(op, VM);
   const survivor = op.pick(othersOf(op, keeper)) as SimHost;
+  yield* insist(op, survivor, { type: 'confirm', vm: VM });
   yield* insist(op, survivor, { type: 'group', change: { type: 'add', host: keeper.name } });
   for (const host of site.world.hosts) yield* awaitCommits(op, host);
   if (op.chance(50)) yield* recoverTwice(op, keeper, survivor);
