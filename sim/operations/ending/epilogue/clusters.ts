@@ -59,6 +59,8 @@ function* returnRemovedHosts(op: Operator, survivor: SimHost): Script {
   yield* recoverAlone(op, survivor);
   for (const { name: host } of lost)
     yield* changeGroup(op, survivor, { type: 'remove', host, hostIsFenced: true });
+  // The links to a removed host stay open a little longer.
+  yield* op.sleep(5);
   for (const each of switchOn) each();
   yield* startAgainAt(op, op.pick(lost) as SimHost);
   world.sometimes('epilogue: removed hosts returned', op.members(survivor).length === 1);
