@@ -75,7 +75,11 @@ export function* expireCredentials(op: Operator): Script {
   const seenAt = (at: SimHost) => op.members(at).find((member) => member.host === host.name);
   for (const view of views) view.credentialsExpireWithin = () => true;
   // A real host has five minutes to spread its notice.
-  if (expired.includes(host)) yield* op.sleep(5);
+  if (expired.includes(host))
+    yield* until(
+      `${host.name} gives no notice`,
+      (at) => seenAt(at)?.record?.hasExpiringCredentials,
+    );
   const machine = op.site.machine(host);
   const { powerLosses } = machine;
   machine.stopAgent(0);
