@@ -3,6 +3,7 @@ import type { SimHost } from '../../../world/host.ts';
 import type { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';
 import { FENCING } from '../../site/fencing-device.ts';
+import { SECOND_US } from '../../site/site.ts';
 import { setDrained } from '../../tasks/maintenance.ts';
 import { demand, holds } from '../demand.ts';
 import { isPbft, tolerated } from '../drills.ts';
@@ -82,7 +83,8 @@ export function* expireCredentials(op: Operator): Script {
     );
   const machine = op.site.machine(host);
   const { powerLosses } = machine;
-  machine.stopAgent(0);
+  // The next agent must not connect, so it starts behind the partition.
+  machine.stopAgent(SECOND_US);
   yield* op.sleep(0.1);
   world.network.cut([host.index], false, 1);
   yield* until(`nobody misses ${host.name}`, (at) => seenAt(at)?.health === 'dead');
