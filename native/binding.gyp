@@ -42,6 +42,7 @@
         'cache/segment_index.cc',
         # disk
         'binding/disk_binding.cc',
+        'binding/storage_binding.cc',
         'disk/disk_contents.cc',
         'disk/disk_reader.cc',
         'disk/image_file.cc',
@@ -49,6 +50,9 @@
         'disk/nbd_client.cc',
         'disk/open_image.cc',
         'disk/served_image.cc',
+        'disk/shared_file.cc',
+        'disk/shared_index.cc',
+        'disk/shared_reader.cc',
         # core
         'binding/engine/core_binding.cc',
         'core/link_core.cc',
@@ -71,6 +75,8 @@
         'engine/local_socket.cc',
         'engine/transfer/page_receiver.cc',
         'engine/transfer/page_sender.cc',
+        'engine/transfer/sent_references.cc',
+        'engine/transfer/waiting_chunks.cc',
         'engine/transfer/pipe_transfer.cc',
         'engine/pollable.cc',
         'engine/stream/page_pipe.cc',

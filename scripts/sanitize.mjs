@@ -70,6 +70,13 @@ const runs = [
     args: () => [],
   },
   {
+    name: 'storage_account_property',
+    sanitize: 'address,undefined',
+    files: ['native/fuzz/storage_account_property.cc'],
+    seconds: 1,
+    args: () => [],
+  },
+  {
     name: 'ring_window_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/ring_window_fuzz.cc'],

@@ -10,6 +10,7 @@
 #include "binding/rdma_binding.h"
 #include "binding/relay_binding.h"
 #include "binding/socket_binding.h"
+#include "binding/storage_binding.h"
 
 static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterMemory(env, exports);
@@ -20,6 +21,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterRdma(env, exports);
   dwcp::RegisterRelay(env, exports);
   dwcp::RegisterDisk(env, exports);
+  dwcp::RegisterStorage(env, exports);
   dwcp::RegisterSockets(env, exports);
   return exports;
 }

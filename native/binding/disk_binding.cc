@@ -59,15 +59,6 @@ uint64_t Wide(const Napi::Value& value) {
   return static_cast<uint64_t>(value.As<Napi::Number>().Int64Value());
 }
 
-disk::DiskSecret SecretFrom(const Napi::Value& value) {
-  const auto bytes = value.As<Napi::Uint8Array>();
-  disk::DiskSecret secret;
-  if (bytes.ByteLength() != secret.size())
-    throw Napi::RangeError::New(value.Env(), "the disk secret has the wrong length");
-  std::copy_n(bytes.Data(), secret.size(), secret.begin());
-  return secret;
-}
-
 // Converts a JavaScript {secret, hashes} object, or null, into a Survey: a table with a keyed hash
 // of each disk page, by which two hosts find the pages in which their images differ.
 std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page_count) {
@@ -77,7 +68,7 @@ std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page
   if (hashes->page_count() * disk::kHashesPerPage < page_count) {
     throw Napi::RangeError::New(value.Env(), "the page hashes cover fewer pages than the disk has");
   }
-  const disk::DiskSecret secret = SecretFrom(object.Get("secret"));
+  const disk::DiskSecret secret = DiskSecretFrom(object.Get("secret"));
   return std::shared_ptr<disk::Survey>(new disk::Survey{PageHasher(secret.data()), hashes});
 }
 
@@ -188,7 +179,7 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   }
 
   explicit ContentsWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
-    const disk::DiskSecret secret = SecretFrom(info[0]);
+    const disk::DiskSecret secret = DiskSecretFrom(info[0]);
     if (info[1].IsNumber()) {
       contents_ = std::make_shared<disk::DiskContents>(secret, Wide(info[1]));
     } else {
@@ -327,6 +318,15 @@ Napi::Value InspectFile(const Napi::CallbackInfo& info) {
 }
 
 }  // namespace
+
+disk::DiskSecret DiskSecretFrom(const Napi::Value& value) {
+  const auto bytes = value.As<Napi::Uint8Array>();
+  disk::DiskSecret secret;
+  if (bytes.ByteLength() != secret.size())
+    throw Napi::RangeError::New(value.Env(), "the disk secret has the wrong length");
+  std::copy_n(bytes.Data(), secret.size(), secret.begin());
+  return secret;
+}
 
 std::shared_ptr<disk::DiskContents> DiskContentsFrom(const Napi::Value& value) {
   return ContentsWrap::Unwrap(value.As<Napi::Object>())->contents();

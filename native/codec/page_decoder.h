@@ -3,7 +3,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <vector>
 
 #include "codec/payload_codec.h"
 #include "codec/records.h"
@@ -18,15 +17,11 @@ class PageDecoder {
   const uint8_t* Decode(const FrameHeader& header, const MapEntry* map, const uint8_t* encoded);
   // A scratch page.
   uint8_t* page() { return page_; }
-  // The pages of the current chunk that could not be rebuilt, because this host lacks the delta's
-  // base version or the cached content that they refer to.
-  std::vector<uint32_t>& missing() { return missing_; }
 
  private:
   alignas(64) uint8_t page_[4096];
   size_t capacity_ = 0;
   std::unique_ptr<uint8_t[]> payload_;
-  std::vector<uint32_t> missing_;
   Decompressor decompressor_;
 };
 

@@ -2,6 +2,7 @@
 
 #include <chrono>
 #include <cstring>
+#include <optional>
 #include <utility>
 
 namespace dwcp::disk {
@@ -23,6 +24,15 @@ static_assert(kHashAt + kPageHashBytes == kKnownBytes);
 uint32_t TagOf(PageCrc crc) { return static_cast<uint32_t>(crc * 0xc2b2ae3d27d4eb4fu >> 32) | 1; }
 uint64_t PlaceOf(PageCrc crc) { return crc * 0x9e3779b97f4a7c15u >> 32; }
 
+// Setting a key up costs more than hashing a page, so each thread keeps its last hasher.
+PageHasher& HasherFor(const DiskSecret& secret) {
+  thread_local DiskSecret last;
+  thread_local std::optional<PageHasher> hasher;
+  if (!hasher || last != secret) hasher.emplace(secret.data());
+  last = secret;
+  return *hasher;
+}
+
 }  // namespace
 
 DiskContents::DiskContents(const DiskSecret& secret, uint64_t page_count)
@@ -34,29 +44,50 @@ DiskContents::DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> 
 uint64_t DiskContents::Find(PageCrc crc) const {
   for (uint64_t probe = 0; probe < std::min(kProbes, slots_.size()); probe++) {
     const uint64_t at = (PlaceOf(crc) + probe) % slots_.size();
-    if (slots_[at].tag == 0 || slots_[at].tag == TagOf(crc)) return at;
+    const uint32_t tag = Load(at).tag;
+    if (tag == 0 || tag == TagOf(crc)) return at;
   }
   return slots_.size();
 }
 
+DiskContents::Slot DiskContents::Load(uint64_t at) const {
+  Slot slot;
+  __atomic_load(&slots_[at], &slot, __ATOMIC_RELAXED);
+  return slot;
+}
+
 void DiskContents::Note(uint64_t page, PageCrc crc) {
   const uint64_t at = Find(crc);
-  if (at < slots_.size()) slots_[at] = {TagOf(crc), static_cast<uint32_t>(page)};
+  Slot slot{TagOf(crc), static_cast<uint32_t>(page)};
+  if (at < slots_.size()) __atomic_store(&slots_[at], &slot, __ATOMIC_RELAXED);
 }
 
 bool DiskContents::Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const {
   const uint64_t at = Find(crc);
-  if (at == slots_.size() || slots_[at].tag == 0) return false;
-  *name = NameOf(slots_[at].page, bytes);
+  if (at == slots_.size()) return false;
+  const Slot slot = Load(at);
+  if (slot.tag != TagOf(crc)) return false;
+  *name = NameOf(slot.page, bytes);
   return true;
 }
 
-bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
-  if (image_ == nullptr || std::memcmp(name.data(), &secret_[kPageHashKeyBytes], kPageAt) != 0) {
-    return false;
-  }
+bool DiskContents::Knows(const ContentHash& name) const {
+  return std::memcmp(name.data(), &secret_[kPageHashKeyBytes], kPageAt) == 0;
+}
+
+uint64_t DiskContents::PageOf(const ContentHash& name) {
   uint64_t page;
   std::memcpy(&page, &name[kPageAt], sizeof page);
+  return page;
+}
+
+bool DiskContents::Matches(const ContentHash& name, const uint8_t* bytes) const {
+  return NameOf(PageOf(name), bytes) == name;
+}
+
+bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
+  if (image_ == nullptr || !Knows(name)) return false;
+  const uint64_t page = PageOf(name);
   if (page >= image_->page_count() || overdue_us_ > kOverdueUsMax) return false;
   const auto start = std::chrono::steady_clock::now();
   const int error = image_->Read(page, out);
@@ -64,14 +95,14 @@ bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
   // Add up the time by which reads exceed their budget. The sum never goes below 0, so earlier fast
   // reads cannot excuse slow ones, which block the engine and the agent.
   overdue_us_ = std::max<int64_t>(0, overdue_us_ + took_us - kReadUs);
-  return error == 0 && NameOf(page, out) == name;
+  return error == 0 && Matches(name, out);
 }
 
 ContentHash DiskContents::NameOf(uint64_t page, const uint8_t* bytes) const {
   ContentHash name;
   std::memcpy(name.data(), &secret_[kPageHashKeyBytes], kPageAt);
   std::memcpy(&name[kPageAt], &page, sizeof page);
-  PageHasher(secret_.data()).Hash(bytes, &name[kHashAt]);
+  HasherFor(secret_).Hash(bytes, &name[kHashAt]);
   return name;
 }
 

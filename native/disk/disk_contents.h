@@ -1,11 +1,10 @@
-// Deduplicates guest memory against the guest's disk. Once the disk is at the destination, a memory
-// page that is also on the disk (as the page cache is) is sent as a 32-byte reference:
+// Deduplicates guest memory against the guest's disk. If the destination has the disk or can read
+// it, a memory page that is also on the disk (as the page cache is) is sent as a 32-byte reference:
 //
 // disk token (8 bytes), disk page number (8), keyed hash of the page (16)
 //
-// The source keeps the index, since it reads the whole disk anyway. The destination reads the
-// referenced disk page and checks the hash. On a mismatch it refuses the page, which is then resent
-// in full.
+// The source keeps the index. The destination reads the referenced disk page and checks the hash.
+// On a mismatch it refuses the page, which is then resent in full.
 #pragma once
 #include <array>
 #include <atomic>
@@ -25,12 +24,17 @@ class DiskContents {
   // Creates the source's side, which indexes the disk's pages.
   DiskContents(const DiskSecret& secret, uint64_t page_count);
   // Note adds a disk page to the index, unless the index is full. Name looks up a memory page in
-  // the index and makes a reference to the disk page. Call Note from one thread only, before any
-  // Name.
+  // the index and makes a reference to the disk page. Only one thread may call Note, while others
+  // may call Name.
   void Note(uint64_t page, PageCrc crc);
   bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const;
 
-  // Creates the destination's side, which resolves references.
+  // Whether `name` refers to this disk, to which page, and whether `bytes` are what it means.
+  bool Knows(const ContentHash& name) const;
+  static uint64_t PageOf(const ContentHash& name);
+  bool Matches(const ContentHash& name, const uint8_t* bytes) const;
+
+  // Creates the destination's side for a copied disk, whose image is read by the caller's thread.
   DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image);
   // Reads the disk page that `name` refers to. Returns false if the page does not match the hash in
   // `name`. Also returns false for all pages once the local disk has proved slower than the
@@ -38,13 +42,14 @@ class DiskContents {
   bool Read(const ContentHash& name, uint8_t* out) const;
 
  private:
-  struct Slot {
+  struct alignas(8) Slot {
     uint32_t tag;  // derived from the page's CRC; 0 marks a free entry
     uint32_t page;
   };
   // Returns the index of the hash table entry with this CRC, or else of a free entry. Returns the
   // table's size if it finds neither.
   uint64_t Find(PageCrc crc) const;
+  Slot Load(uint64_t at) const;
   ContentHash NameOf(uint64_t page, const uint8_t* bytes) const;
 
   const DiskSecret secret_;

@@ -14,6 +14,28 @@ constexpr size_t kHearingMax = 8;
 
 }  // namespace
 
+void ContentExchange::ShareStorage(Storage storage) {
+  const auto is_gone = [](const Storage& each) {
+    return each.index.expired() && each.reader.expired();
+  };
+  storage_.erase(std::remove_if(storage_.begin(), storage_.end(), is_gone), storage_.end());
+  storage_.push_front(std::move(storage));
+}
+
+std::shared_ptr<StorageIndex> ContentExchange::StorageIndexOf(const TransferName& name) const {
+  for (const Storage& each : storage_) {
+    if (each.name == name && !each.index.expired()) return each.index.lock();
+  }
+  return nullptr;
+}
+
+std::shared_ptr<StorageReader> ContentExchange::StorageReaderOf(const TransferName& name) const {
+  for (const Storage& each : storage_) {
+    if (each.name == name && !each.reader.expired()) return each.reader.lock();
+  }
+  return nullptr;
+}
+
 void ContentExchange::Announce(const TransferName& name) {
   if (store_ == nullptr || telling_.size() == kTellingMax) return;
   telling_.push_back({name, store_->summary(), 0});

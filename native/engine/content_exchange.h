@@ -9,6 +9,7 @@
 
 #include "cache/content_store.h"
 #include "cache/peer_contents.h"
+#include "codec/storage.h"
 #include "engine/frame.h"
 #include "engine/transfer/transfer_name.h"
 
@@ -30,6 +31,17 @@ class ContentExchange {
   ContentSource* source() const { return source_.get(); }
   // The filter that tells which pages the peer already has, or null if that is unknown.
   const std::shared_ptr<ContentFilter>& filter() const { return filter_; }
+
+  // Disks that both hosts can read serve only their own VM's transfer, until their owner drops
+  // them.
+  struct Storage {
+    TransferName name;
+    std::weak_ptr<StorageIndex> index;
+    std::weak_ptr<StorageReader> reader;
+  };
+  void ShareStorage(Storage storage);
+  std::shared_ptr<StorageIndex> StorageIndexOf(const TransferName& name) const;
+  std::shared_ptr<StorageReader> StorageReaderOf(const TransferName& name) const;
 
   // Queues the list of this host's cached pages for the peer, so that the peer need not send those
   // pages in full in the transfer `name`.
@@ -67,6 +79,7 @@ class ContentExchange {
   std::shared_ptr<ContentStore> store_;
   std::shared_ptr<ContentSource> source_;  // where received references are looked up
   std::shared_ptr<ContentFilter> filter_;
+  std::deque<Storage> storage_;  // newest first
   std::deque<Telling> telling_;
   std::shared_ptr<const ContentSummary> told_;  // keeps NextPiece's last result alive
   // The peer's lists of the pages that it has cached, one per transfer. Several can be incomplete

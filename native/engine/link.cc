@@ -270,6 +270,7 @@ void Link::MeasureWire(uint64_t now_us) {
 void Link::Tick(uint64_t now_us) {
   for (auto& receiver : receivers_) {
     if (!receiver) continue;
+    receiver->Tick(now_us);
     receiver->refusals().Tick();
     if (!receiver->refusals().untold()) continue;
     for (Stream* stream : streams_) stream->AcksDue();
@@ -285,7 +286,10 @@ void Link::Tick(uint64_t now_us) {
   staging_target_.Measure(now_us, acked_bytes_, pace.rtt_min_us);
   stream_share_.Measure(pace.bytes_per_sec);
   measured->SetUnsentLimit(stream_share_.UnsentBytes());
-  for (auto& sender : senders_) sender->LimitOutstanding(staging_target_.bytes());
+  for (auto& sender : senders_) {
+    sender->Tick(now_us);
+    sender->LimitOutstanding(staging_target_.bytes() + sender->waiting_bytes());
+  }
   // Wake all streams. Usually only one is woken per chunk, and it may be stuck on a full socket.
   Kick();
 }

@@ -19,6 +19,7 @@
 
 #include "engine/engine.h"
 #include "engine/local_socket.h"
+#include "engine/transfer/byte_transfer.h"
 #include "fuzz/caches.h"
 #include "fuzz/memory_content.h"
 #include "fuzz/pipe_ends.h"

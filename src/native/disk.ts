@@ -42,6 +42,10 @@ export interface DiskAddon {
     next(pages: PageSet, bytesMax: number, done: Answer<number>): void;
     close(): void;
   };
+  readonly SharedDisks: new (
+    files: readonly SharedFile[],
+    indexBytesMax: number | null,
+  ) => SharedDisks;
   createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
@@ -145,6 +149,25 @@ export class DiskImage {
  */
 export function indexDisk(secret: Uint8Array, pageCount: number): DiskContents {
   return new addon.DiskContents(secret, pageCount);
+}
+
+export interface SharedFile {
+  readonly path: string;
+  readonly secret: Uint8Array;
+}
+
+/** Disks that both hosts can read; see `SharedStorage`. */
+export interface SharedDisks {
+  allow(paths: readonly string[]): void;
+  close(): void;
+}
+
+/** Creates the source's side, or with a limit of null the destination's. Opens no file yet. */
+export function openSharedDisks(
+  files: readonly SharedFile[],
+  indexBytesMax: number | null,
+): SharedDisks {
+  return new addon.SharedDisks(files, indexBytesMax);
 }
 
 /** Selects the disk pages to read. By default, all pages that are not zero are selected. */

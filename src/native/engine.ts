@@ -90,6 +90,7 @@ export interface NativeEngine {
    */
   shareContent(link: number, cache: NativeContentCache): void;
   shareDisk(link: number, contents: object): void;
+  shareStorage(link: number, transferId: number, epoch: number, disks: object): void;
   /**
    * Applies the settings to all of the link's sockets. Returns null, or the errno name from the
    * first socket that rejected a setting.

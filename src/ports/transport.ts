@@ -13,6 +13,7 @@ import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
 import type { HostPort, RefusedConnections } from './transport/control.ts';
 import type { DedicatedConnection, DedicatedConnections } from './transport/dedicated.ts';
 import type { PipeListener, PipeOptions, PipeReader, PipeWriter } from './transport/pipes.ts';
+import type { SharedStorage } from './transport/storage.ts';
 import type {
   ByteReceiveEvent,
   ByteReceiveOptions,
@@ -31,6 +32,7 @@ import type {
 export type * from './transport/control.ts';
 export type * from './transport/dedicated.ts';
 export type * from './transport/pipes.ts';
+export type * from './transport/storage.ts';
 export type * from './transport/transfers.ts';
 
 export interface BulkTransport {
@@ -191,10 +193,12 @@ export interface BulkLink {
    */
   shareContent(): void;
   /**
-   * Sends pages that equal a block of this disk as references, until the native handle `contents`
+   * Sends pages that equal a block of this copied disk as references, until the native handle `contents`
    * is closed. Absent if unsupported.
    */
   shareDisk?(contents: object): void;
+  /** Absent if unsupported, or turned off on this host. */
+  readonly storage?: SharedStorage;
   /**
    * Installs the keys of a new session and closes the old session's streams. Their chunks are
    * re-encrypted for the streams attached later. Returns false for a switch between encrypted and

@@ -24,6 +24,7 @@ import { dedicatedSocket } from './dedicated-socket.ts';
 import { lastAddressOf } from './host-names.ts';
 import { errorOf } from './native-errors.ts';
 import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
+import { nativeStorage } from './native-storage.ts';
 
 const JOIN_BYTES_MAX = 256;
 const ENCODE_THREADS_USEFUL = 4;
@@ -41,6 +42,8 @@ export interface NativeBulkOptions {
   readonly encodeThreads?: number;
   /** A cache of previously migrated pages, for deduplication. The transport closes it. */
   readonly contentCache?: NativeContentCache | null;
+  /** Whether links have `storage`; default true. */
+  readonly diskReferences?: boolean | undefined;
 }
 
 export function createNativeBulkTransport(options: NativeBulkOptions = {}): BulkTransport {
@@ -55,7 +58,7 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
     Number.isInteger(encodeThreads) && encodeThreads >= 1 && encodeThreads <= ENCODE_THREADS_MAX,
     `encodeThreads must be 1 to ${ENCODE_THREADS_MAX}, got ${encodeThreads}`,
   );
-  return new NativeBulkTransport(ioThreads, encodeThreads, options.contentCache ?? null);
+  return new NativeBulkTransport(ioThreads, encodeThreads, options);
 }
 
 class NativeBulkTransport implements BulkTransport {
@@ -64,12 +67,14 @@ class NativeBulkTransport implements BulkTransport {
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transfers = new Map<number, Listener<EngineEvent>>();
   readonly #cache: NativeContentCache | null;
+  readonly #hasStorage: boolean;
   #onStream: Listener<BulkStream> = () => {};
   #onRefused: Listener<RefusedConnections> = () => {};
   #closed = false;
 
-  constructor(ioThreads: number, encodeThreads: number, cache: NativeContentCache | null) {
-    this.#cache = cache;
+  constructor(ioThreads: number, encodeThreads: number, options: NativeBulkOptions) {
+    this.#cache = options.contentCache ?? null;
+    this.#hasStorage = options.diskReferences ?? true;
     const onEvents = (events: readonly EngineEvent[]): void => {
       for (const event of events) this.#dealSafely(event);
     };
@@ -128,6 +133,7 @@ class NativeBulkTransport implements BulkTransport {
     const { windowBytes, chunkBytes, isTcpZeroCopy = false } = options;
     const id = this.#engine.openLink(windowBytes, chunkBytes, isTcpZeroCopy);
     const link = new NativeBulkLink(this.#engine, this.#transfers, this.#cache, id, options.peer);
+    if (this.#hasStorage) link.storage = nativeStorage(this.#engine, id);
     if (options.keys) link.setKeys(options.keys);
     return link;
   }

@@ -36,6 +36,7 @@ import type {
   PipeWriter,
   ReceiveEvent,
   SendEvent,
+  SharedStorage,
   WireProbe,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
@@ -76,6 +77,7 @@ export function checkChunkBytes(chunkBytes: number): void {
 export class NativeBulkLink implements BulkLink {
   readonly id: number;
   readonly peer: string;
+  storage?: SharedStorage;
   readonly #engine: NativeEngine;
   readonly #transfers: Map<number, Listener<EngineEvent>>;
   readonly #cache: NativeContentCache | null;

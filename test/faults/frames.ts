@@ -14,6 +14,7 @@ export const FRAME_TYPE = {
   chunkPages: 4,
   chunkBytes: 5,
   ack: 6,
+  pagesRefused: 8,
   directGrant: 14,
   directRefused: 15,
   pathAsk: 16,

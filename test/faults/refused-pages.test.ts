@@ -1,9 +1,18 @@
-/** A receiver without a digest key, fed by hand as a source of an older release would feed it. */
+/**
+ * Refused pages, with one side played by hand. The receiver has no digest key, as for a source of an
+ * older release.
+ */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import { createRegion, pageDeltas, pageKernels } from '../../src/native.ts';
-import { pairUp } from '../transports/bulk-pair.ts';
+import {
+  createPageSet,
+  createRegion,
+  fillRegion,
+  pageDeltas,
+  pageKernels,
+} from '../../src/native.ts';
+import { DIGEST_KEY, pairUp } from '../transports/bulk-pair.ts';
 import { changed, PAGE_BYTES } from '../util/same-crc.ts';
 import { until } from '../util/until.ts';
 import { FRAME_TYPE, frame } from './frames.ts';
@@ -81,4 +90,36 @@ test('a transfer has landed only without a gap, and once a refused page has come
   assert.deepEqual([receiver.hasLanded?.(2), receiver.hasLanded?.(4)], [true, false]);
   await send(3, 1, KIND.whole, FIRST);
   assert.equal(receiver.hasLanded?.(4), true);
+});
+
+test('a list of refused pages that overtakes an earlier one counts without being repeated', async (t) => {
+  const pair = await pairUp({ streams: 1 });
+  const from = createRegion({ name: 'from', sizeBytes: 1024 * PAGE_BYTES });
+  const to = createRegion({ name: 'to', sizeBytes: 1024 * PAGE_BYTES });
+  fillRegion(from, 1, 0);
+  pair.target.setCodecPolicy({ kind: 'adaptive' });
+  const transfer = { ...NAME, digestKey: DIGEST_KEY };
+  const receiver = pair.source.receivePages({ ...transfer, region: to }, () => {});
+  const sender = pair.target.sendPages({ ...transfer, region: from }, () => {});
+  t.after(() => {
+    for (const each of [sender, receiver, pair, from, to]) each.close();
+  });
+  const pages = createPageSet(1024);
+  pages.addAll();
+  // Only a page that went as a delta or a reference may be refused.
+  await until(() => {
+    const { pendingPages, deltaPages } = sender.counters();
+    if (pendingPages === 0 && deltaPages < 2) sender.send(pages);
+    return pendingPages === 0 && deltaPages >= 2;
+  });
+  const { rawBytes } = sender.counters();
+  const peer = new RawPeer(pair.port);
+  t.after(() => peer.close());
+  await peer.join();
+  peer.drain();
+  for (const seq of [2, 1]) {
+    const page = Buffer.from(Uint32Array.of(seq - 1).buffer);
+    peer.send(frame({ type: FRAME_TYPE.pagesRefused, ...NAME, seq }, page));
+  }
+  await until(() => sender.counters().rawBytes === rawBytes + 2 * PAGE_BYTES, 'both are resent');
 });

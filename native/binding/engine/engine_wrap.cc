@@ -19,8 +19,10 @@
 #include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
+#include "binding/storage_binding.h"
 #include "disk/link_contents.h"
 #include "engine/local_socket.h"
+#include "engine/transfer/byte_transfer.h"
 
 namespace dwcp {
 namespace {
@@ -102,6 +104,7 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SetCodecPolicy>("setCodecPolicy"),
                       InstanceMethod<&EngineWrap::ShareContent>("shareContent"),
                       InstanceMethod<&EngineWrap::ShareDisk>("shareDisk"),
+                      InstanceMethod<&EngineWrap::ShareStorage>("shareStorage"),
                       InstanceMethod<&EngineWrap::TuneLink>("tuneLink"),
                       InstanceMethod<&EngineWrap::LinkTuning>("linkTuning"),
                       InstanceMethod<&EngineWrap::PathFacts>("pathFacts"),
@@ -290,6 +293,13 @@ void EngineWrap::ShareDisk(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link != nullptr) disk::LinkContents::ShareDisk(&link->content(), contents);
+}
+
+// shareStorage(link, transferId, epoch, disks)
+void EngineWrap::ShareStorage(const Napi::CallbackInfo& info) {
+  const TransferName name{Wide(info, 1), info[2].As<Napi::Number>().Uint32Value()};
+  Engine::Guard guard(engine_.get());
+  if (Link* link = engine_->link(Int(info, 0))) dwcp::ShareStorage(&link->content(), name, info[3]);
 }
 
 Napi::Value EngineWrap::TuneLink(const Napi::CallbackInfo& info) {
@@ -511,6 +521,8 @@ Napi::Value EngineWrap::SendCounters(const Napi::CallbackInfo& info) {
   Set(out, "ackedBytes", counters.acked_bytes);
   Set(out, "pendingPages", counters.pending_pages);
   Set(out, "baselineBytes", counters.baseline_bytes);
+  Set(out, "indexedBytes", counters.indexed_bytes);
+  Set(out, "referencedBytes", counters.referenced_bytes);
   Set(out, "localBytes", counters.local_bytes);
   return out;
 }

@@ -32,6 +32,7 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   void SetCodecPolicy(const Napi::CallbackInfo& info);
   void ShareContent(const Napi::CallbackInfo& info);
   void ShareDisk(const Napi::CallbackInfo& info);
+  void ShareStorage(const Napi::CallbackInfo& info);
   Napi::Value TuneLink(const Napi::CallbackInfo& info);
   Napi::Value LinkTuning(const Napi::CallbackInfo& info);
   Napi::Value PathFacts(const Napi::CallbackInfo& info);

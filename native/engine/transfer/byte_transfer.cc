@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "engine/link.h"
 #include "engine/stream/stream.h"
+#include "engine/transfer/byte_transfer.h"
 #include "engine/transfer/transfer.h"
 
 namespace dwcp {

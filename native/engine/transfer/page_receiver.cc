@@ -4,6 +4,7 @@
 
 #include "engine/engine.h"
 #include "engine/link.h"
+#include "engine/transfer/byte_transfer.h"
 #include "engine/transfer/transfer.h"
 
 namespace dwcp {
@@ -15,6 +16,15 @@ bool MayLack(EntryKind kind) {
 }
 
 }  // namespace
+
+PageReceiver::PageReceiver(Link* link, int handle, TransferName name, uint64_t window_bytes,
+                           std::shared_ptr<Region> region, PageDigester digester)
+    : Receiver(link, handle, name, window_bytes, region->page_count()),
+      region_(std::move(region)),
+      digester_(std::move(digester)),
+      digests_(region_->page_count()),
+      owed_(region_->page_count()),
+      news_(region_->page_count()) {}
 
 const char* PageReceiver::Check(const FrameHeader& header, Buffer* buffer) {
   const bool is_direct = header.type == FrameType::kChunkDirect;
@@ -111,10 +121,8 @@ PageReceiver::Landed PageReceiver::LandDelta(uint64_t seq, uint64_t page, const 
   return LandBuilt(seq, page, is_built ? built : nullptr, delta.result);
 }
 
-PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const uint8_t* record,
+PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const ContentHash& hash,
                                              uint8_t* built) {
-  ContentHash hash;
-  std::memcpy(hash.data(), record, hash.size());
   const bool has = link_->source() != nullptr && link_->source()->Read(hash, built);
   const PageDigest digest = has ? digester_.Digest(built) : kNeverLanded;
   std::lock_guard<std::mutex> lock(StripeOf(page));
@@ -142,12 +150,13 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
              "a chunk's header matches the transfer that receives it");
   DWCP_CHECK(header.codec() == Codec::kNone || landing.records != nullptr,
              "a chunk is decoded before it is written");
-  uint64_t named = 0;
-  uint64_t admitted = 0;
-  std::vector<uint32_t>& missing = landing.decoder->missing();
-  missing.clear();
+  Arrival chunk;
+  chunk.seq = header.seq;
+  const std::shared_ptr<StorageReader> storage = landing.records == nullptr ? nullptr : Storage();
   {
     Engine::Outside outside(link_->engine());
+    chunk.map.assign(buffer->map(), buffer->map() + header.map_entries);
+    std::vector<ContentHash> stored_names;
     const bool is_plain = landing.records == nullptr;
     const bool is_direct = header.type == FrameType::kChunkDirect;
     const uint8_t* source = is_plain ? buffer->payload : landing.records;
@@ -156,15 +165,21 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
     for (uint32_t i = 0; i < header.map_entries; i++) {
       const MapEntry entry = buffer->map()[i];
       const uint64_t end = entry.first_page + uint64_t{entry.count()};
-      named += entry.count();
       if (MayLack(entry.kind())) {
         DWCP_CHECK(!is_plain, "records are checked before they are written");
         for (uint64_t page = entry.first_page; page < end; page++) {
           uint8_t* built = landing.decoder->page();
           Landed landed;
           if (entry.kind() == EntryKind::kKnown) {
-            landed = LandKnown(header.seq, page, source, built);
+            ContentHash hash;
+            std::memcpy(hash.data(), source, hash.size());
             source += kKnownBytes;
+            if (storage != nullptr && storage->Knows(hash)) {
+              chunk.stored.push_back(static_cast<uint32_t>(page));
+              stored_names.push_back(hash);
+              continue;
+            }
+            landed = LandKnown(header.seq, page, hash, built);
           } else if (entry.kind() == EntryKind::kCopy) {
             landed = LandCopy(header.seq, page, ReadCopy(source), built);
             source += kCopyBytes;
@@ -173,54 +188,62 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
             landed = LandDelta(header.seq, page, delta, built);
             source += kDeltaHeaderBytes + delta.bytes;
           }
-          if (landed == Landed::kHere) admitted++;
-          if (landed == Landed::kMissing) missing.push_back(static_cast<uint32_t>(page));
+          chunk.Count(page, landed);
         }
         continue;
       }
       for (uint64_t first = entry.first_page; first < end;) {
         const uint64_t next = std::min(end, (first / kStripePages + 1) * kStripePages);
         if (is_direct && !entry.zero()) {
-          admitted += TakeWritten(header.seq, first, next, source, &missing);
+          chunk.admitted += TakeWritten(header.seq, first, next, source, &chunk.missing);
           source += (next - first) * kDirectRecordBytes;
           first = next;
           continue;
         }
         DWCP_CHECK(entry.zero() || source + (next - first) * kPageBytes <= source_end,
                    "pages come from within their chunk");
-        admitted += LandRun(header.seq, first, next, entry.zero(), source);
+        chunk.admitted += LandRun(header.seq, first, next, entry.zero(), source);
         if (!entry.zero()) source += (next - first) * kPageBytes;
         first = next;
       }
     }
     DWCP_CHECK(source == source_end,
                "all records of a chunk are consumed before it is acknowledged");
+    if (!chunk.stored.empty()) BeginReading(storage.get(), std::move(stored_names), &chunk);
   }
-  if (const int error = region_->error()) {
-    // A write failed, so the chunk must not be acknowledged.
-    Fail("ERR_DWCP_STORAGE",
-         std::string("cannot write to the disk image at the destination: ") + std::strerror(error));
-    return false;
-  }
-  counters_.landed_pages += admitted;
-  counters_.refused_pages += missing.size();
-  counters_.stale_pages += named - admitted - missing.size();
   counters_.landed_bytes += header.raw_bytes;
   if (header.type != FrameType::kChunkDirect) {
     link_->counters().region_copied_bytes += header.raw_bytes;
   } else if (!header.pages_follow()) {
     link_->counters().direct_landed_bytes += header.raw_bytes;
-    link_->counters().direct_refused_pages += missing.size();
+    link_->counters().direct_refused_pages += chunk.missing.size();
   }
-  for (uint32_t i = 0; i < header.map_entries; i++) {
-    const MapEntry entry = buffer->map()[i];
+  if (chunk.read == nullptr) {
+    Finish(chunk);
+  } else {
+    Wait(std::move(chunk));
+  }
+  return false;
+}
+
+void PageReceiver::Finish(const Arrival& chunk) {
+  if (const int error = region_->error()) {
+    return Fail(
+        "ERR_DWCP_STORAGE",
+        std::string("cannot write to the disk image at the destination: ") + std::strerror(error));
+  }
+  uint64_t named = 0;
+  for (const MapEntry entry : chunk.map) {
+    named += entry.count();
     news_.AddRange(entry.first_page, entry.count());
   }
+  counters_.landed_pages += chunk.admitted;
+  counters_.refused_pages += chunk.missing.size();
+  counters_.stale_pages += named - chunk.admitted - chunk.missing.size();
   // Record the pages that could not be decoded first, so that the chunk's acknowledgement counts
   // them.
-  for (const uint32_t page : missing) refusals_.Add(page);
-  core_.Landed(header.seq);
-  return false;
+  for (const uint32_t page : chunk.missing) refusals_.Add(page);
+  core_.Landed(chunk.seq);
 }
 
 void PageReceiver::TakeLanded(PageSet* pages) {

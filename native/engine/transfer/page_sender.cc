@@ -24,6 +24,7 @@ constexpr uint64_t kSpreadPagesMin = 8;
 // After this many incompressible chunks in a row, assume that the next is incompressible too.
 // Shorter runs occur in any memory, and reacting to them would shrink chunks that do compress.
 constexpr uint8_t kRandomChunks = 4;
+constexpr size_t kEarlyRefusalsMax = 1024;
 
 // The page after the last one of the set, found by bisection. 0 for an empty set.
 uint64_t EndOf(const PageSet& pages) {
@@ -62,10 +63,20 @@ bool PageSender::Send(const PageSet& pages) {
   } else {
     first_round_page_ = page_count() + 1;
   }
+  if (references_ == nullptr && own_chooser_ == nullptr) {
+    auto index = link_->content().StorageIndexOf(name_);
+    if (index != nullptr) references_ = std::make_unique<SentReferences>(index, page_count());
+  }
+  if (references_ != nullptr) references_->Queued(pages);
   batches_.Add(pages, share_pages, core_.next() - 1);
   Advanced();
   link_->Kick();
   return true;
+}
+
+void PageSender::Tick(uint64_t now_us) {
+  if (references_ == nullptr) return;
+  references_->Tick(now_us, !failed_ && batches_.pending_pages() > 0, EncodesAhead());
 }
 
 std::optional<uint64_t> PageSender::LastSequence() const {
@@ -207,8 +218,11 @@ bool PageSender::AwaitsContent() {
 
 bool PageSender::MayEncode() {
   const bool has_work = !failed_ && !retired_ && EncodesAhead() && HasWork() && !AwaitsContent();
+  // While storage is full, chunks get no references. Build only enough to keep the link busy.
+  const size_t ahead_max =
+      references_ != nullptr && references_->is_full() ? 1 : link_->ahead_max();
   const bool may =
-      has_work && batches_.MayName() && ready_.size() + encoding_ < link_->ahead_max() && HasRoom();
+      has_work && batches_.MayName() && ready_.size() + encoding_ < ahead_max && HasRoom();
   if (!may) chunks_in_a_row_ = 0;
   return may;
 }
@@ -227,7 +241,8 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     region_->SetKeeper(baselines_);
   }
   const std::shared_ptr<Baselines> baselines = baselines_;
-  const std::shared_ptr<ContentFilter> filter = own_chooser_ == nullptr ? link_->filter() : nullptr;
+  ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
+                         references_ != nullptr ? references_->index() : nullptr);
   // Encoders that are faster than the link would have filled their queue by now.
   const CodecTrial trial =
       chooser.Next(/*is_link_waiting=*/++chunks_in_a_row_ > link_->ahead_max());
@@ -237,8 +252,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const Share share = TakeShare(chunk_bytes);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
-  const EncodeContext context{baselines.get(), filter.get(), seq, core_.cumulative(),
-                              share.is_resend};
+  const EncodeContext context{baselines.get(), &filter, seq, core_.cumulative(), share.is_resend};
   EncodedPages built;
   uint64_t page = share.first;
   uint64_t cpu_us, took_us;
@@ -248,6 +262,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     encoder->Begin(buffer->map(), chunk_bytes, context);
     while (page < share.end && !encoder->full()) {
       const uint64_t next = Advance(share, page);
+      filter.At(page);
       encoder->Add(page, region_->page(page));
       page = next;
     }
@@ -275,6 +290,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   pages_per_chunk_ = page < share.end ? pages : std::min(pages * 2, kEncodedPagesPerChunkMax);
   core_.Ready(seq, buffer->frame_bytes());
   ready_.push_back(seq);
+  if (references_ != nullptr) references_->Built(filter, built, buffer);
   Count(built);
   batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
   link_->KickOne();
@@ -282,10 +298,22 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
 
 bool PageSender::OnRefused(uint64_t first, const uint32_t* pages, size_t count) {
   if (failed_) return true;
-  const bool possible = batches_.Refused(first, pages, count, [this](uint32_t page) {
+  if (first > refusals_heard() + 1) {
+    if (early_refusals_.size() < kEarlyRefusalsMax)
+      early_refusals_[first].assign(pages, pages + count);
+    return true;
+  }
+  const auto heard = [this](uint32_t page) {
     if (baselines_ != nullptr) baselines_->Forget(page);
+    if (references_ != nullptr && references_->Refused(page)) return;
     if (link_->filter() != nullptr) link_->filter()->Refused();
-  });
+  };
+  bool possible = batches_.Refused(first, pages, count, heard);
+  for (auto next = early_refusals_.begin();
+       possible && next != early_refusals_.end() && next->first <= refusals_heard() + 1;
+       next = early_refusals_.erase(next)) {
+    possible = batches_.Refused(next->first, next->second.data(), next->second.size(), heard);
+  }
   link_->Kick();
   return possible;
 }
@@ -293,6 +321,7 @@ bool PageSender::OnRefused(uint64_t first, const uint32_t* pages, size_t count) 
 void PageSender::Released(const Buffer& buffer) {
   counters_.acked_bytes += uint64_t{buffer.page_count} * kPageBytes;
   batches_.Released(buffer.page_count, buffer.named_pages);
+  if (references_ != nullptr) references_->Released(buffer);
   if (buffer.is_zero_copy()) batches_.DirectEnded();
 }
 
@@ -315,6 +344,10 @@ SendCounters PageSender::counters() const {
   counters.wire_bytes = wire_bytes_;
   counters.pending_pages = batches_.pending_pages();
   counters.baseline_bytes = baselines_ == nullptr ? 0 : baselines_->bytes();
+  if (references_ != nullptr) {
+    counters.indexed_bytes = references_->indexed_bytes();
+    counters.referenced_bytes = references_->referenced_bytes();
+  }
   return counters;
 }
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "engine/engine.h"
+#include "engine/transfer/byte_transfer.h"
 
 namespace dwcp {
 namespace {

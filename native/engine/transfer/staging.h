@@ -104,6 +104,7 @@ struct Buffer {
   uint32_t raw_bytes = 0;          // the payload's length before the codec
   uint32_t page_count = 0;         // pages in this chunk, including zero pages
   uint32_t named_pages = 0;        // of these, the pages that the receiver may refuse
+  uint32_t stored_pages = 0;       // of those, the references to shared storage
   bool end = false;                // the last chunk of a byte stream
   int writers = 0;                 // streams that are sending it right now
   int stream = -1;                 // the stream that sent it last
@@ -146,7 +147,7 @@ class BufferPool {
     DWCP_CHECK(buffer->writers == 0, "no stream still sends a buffer that is given back");
     buffer->meta_bytes = buffer->payload_bytes = buffer->raw_bytes = buffer->page_count = 0;
     buffer->pooled = true;
-    buffer->named_pages = 0;
+    buffer->named_pages = buffer->stored_pages = 0;
     buffer->released = buffer->end = false;
     buffer->sealer.reset();
     buffer->direct.reset();

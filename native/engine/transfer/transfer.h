@@ -2,6 +2,7 @@
 #pragma once
 #include <array>
 #include <deque>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -17,6 +18,7 @@
 #include "core/refusal_log.h"
 #include "crypto/link_keys.h"
 #include "engine/pollable.h"
+#include "engine/transfer/sent_references.h"
 #include "engine/transfer/staging.h"
 #include "engine/transfer/transfer_name.h"
 #include "memory/page_digests.h"
@@ -27,12 +29,14 @@
 namespace dwcp {
 
 class Link;
+class LocalSocket;
 class Stream;
 
 struct SendCounters {
   uint64_t zero_pages = 0, duplicate_pages = 0, delta_pages = 0, compressed_pages = 0;
   uint64_t raw_pages = 0, raw_bytes = 0, wire_bytes = 0, acked_bytes = 0;
   uint64_t pending_pages = 0, local_bytes = 0, baseline_bytes = 0;
+  uint64_t indexed_bytes = 0, referenced_bytes = 0;
 };
 
 struct ReceiveCounters {
@@ -61,6 +65,9 @@ class Sender {
   // Whether Pull has a chunk to return.
   bool MayPull();
   void LimitOutstanding(uint64_t bytes) { core_.LimitOutstanding(bytes); }
+  virtual void Tick(uint64_t) {}
+  // Unacknowledged bytes that may be waiting for the peer's storage, and so leave the link idle.
+  virtual uint64_t waiting_bytes() const { return 0; }
   bool OnAck(const AckState& ack);
   // Whether there is data to send that only the window is holding back.
   bool WantsRoom();
@@ -148,6 +155,8 @@ class PageSender final : public Sender {
   void EncodeAhead(PageEncoder* encoder) override;
   bool OnRefused(uint64_t first, const uint32_t* pages, size_t count) override;
   uint64_t refusals_heard() const override { return batches_.refusals_heard(); }
+  void Tick(uint64_t now_us) override;
+  uint64_t waiting_bytes() const override { return references_ ? references_->waiting_bytes() : 0; }
 
  private:
   using Share = PageBatches::Share;
@@ -185,6 +194,10 @@ class PageSender final : public Sender {
   uint64_t first_round_batches_ = 0;  // those that are not complete yet
   uint64_t first_round_page_ = 0;  // where its next batch may begin; past the end once it is over
   PageBatches batches_;
+  // Lists of refused pages that overtook an earlier list on another stream, by their first number.
+  // Without them, the pages would wait until the receiver repeats its lists.
+  std::map<uint64_t, std::vector<uint32_t>> early_refusals_;
+  std::unique_ptr<SentReferences> references_;  // null without shared storage
   SendCounters counters_;
   bool all_zero_ = false;      // the last chunk had only zero pages
   uint8_t random_chunks_ = 0;  // consecutive incompressible chunks, up to kRandomChunks
@@ -228,6 +241,7 @@ class Receiver {
   // and false if the caller may reuse it. May release the engine's lock meanwhile.
   virtual bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) = 0;
   RefusalLog& refusals() { return refusals_; }
+  virtual void Tick(uint64_t) {}
   // Decides whether to grant this stream zero-copy write access. May release the lock.
   virtual Granting GrantTo(Stream*) { return {}; }
   // Reads from `socket` into the region: the pages of a checked zero-copy chunk, from byte `offset`
@@ -254,13 +268,9 @@ class Receiver {
 class PageReceiver final : public Receiver {
  public:
   PageReceiver(Link* link, int handle, TransferName name, uint64_t window_bytes,
-               std::shared_ptr<Region> region, PageDigester digester)
-      : Receiver(link, handle, name, window_bytes, region->page_count()),
-        region_(std::move(region)),
-        digester_(std::move(digester)),
-        digests_(region_->page_count()),
-        owed_(region_->page_count()),
-        news_(region_->page_count()) {}
+               std::shared_ptr<Region> region, PageDigester digester);
+  ~PageReceiver() override;
+  void Tick(uint64_t now_us) override;
   bool takes_pages() const override { return true; }
   // Allows zero-copy writes into the region, if the link and the device support them.
   void TakeWrites() { takes_writes_ = true; }
@@ -305,8 +315,36 @@ class PageReceiver final : public Receiver {
   Landed LandBuilt(uint64_t seq, uint64_t page, const uint8_t* built, PageDigest digest);
   Landed LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta, uint8_t* built);
   Landed LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy, uint8_t* built);
-  Landed LandKnown(uint64_t seq, uint64_t page, const uint8_t* record, uint8_t* built);
+  Landed LandKnown(uint64_t seq, uint64_t page, const ContentHash& hash, uint8_t* built);
 
+  // A chunk from its arrival until it is acknowledged.
+  struct Arrival {
+    void Count(uint64_t page, Landed landed) {
+      if (landed == Landed::kHere) admitted++;
+      if (landed == Landed::kMissing) missing.push_back(static_cast<uint32_t>(page));
+    }
+    uint64_t seq = 0, admitted = 0;
+    std::vector<MapEntry> map;
+    std::vector<uint32_t> missing;
+    std::vector<uint32_t> stored;  // the pages that refer to shared storage
+    std::unique_ptr<StorageRead> read;
+    uint64_t deadline_us = 0;
+  };
+  // Lets the chunk be acknowledged, unless a write failed.
+  void Finish(const Arrival& chunk);
+  // The shared storage for this transfer. Null if there is none, or no more chunks may wait for it.
+  std::shared_ptr<StorageReader> Storage();
+  // These two run without the engine's lock. LandStored refuses the pages that are not read.
+  void BeginReading(StorageReader* storage, std::vector<ContentHash> names, Arrival* chunk);
+  void LandStored(Arrival* chunk);
+  void Wait(Arrival chunk);
+  void OnBell();
+
+  struct Bell;
+  std::shared_ptr<const Bell> bell_;
+  std::unique_ptr<LocalSocket> bell_watch_;
+  std::deque<Arrival> waiting_;
+  size_t waiting_pages_ = 0;
   std::shared_ptr<Region> region_;
   const PageDigester digester_;
   PageDigests digests_;
@@ -319,81 +357,6 @@ class PageReceiver final : public Receiver {
   bool pinning_ = false;                          // a thread is registering the region
   std::vector<std::shared_ptr<RegionPin>> pins_;  // one per protection domain
   std::vector<std::pair<const void*, std::string>> refused_pins_;
-};
-
-// The local socket of a forwarded byte stream. Calls its owner when it is readable or writable.
-class LocalSocket final : public Pollable {
- public:
-  using Ready = void (*)(void* owner, uint32_t events);
-  LocalSocket(Engine* engine, int fd, uint32_t interest, void* owner, Ready ready);
-  void OnEvents(uint32_t events) override { ready_(owner_, events); }
-  void Watch(uint32_t bit, bool wanted) { Want(bit, wanted); }
-  void Shut() { CloseFd(); }
-  void Ignore() { Deafen(); }
-
- private:
-  void* owner_;
-  Ready ready_;
-};
-
-class ByteSender final : public Sender {
- public:
-  // Sends the bytes of a local socket. `listen_fd` listens at `path` and accepts one connection. If
-  // `path` is empty, `listen_fd` is an already connected socket.
-  ByteSender(Link* link, int handle, TransferName name, uint64_t window_bytes, int listen_fd,
-             std::string path);
-  ~ByteSender() override;
-  void WriteReturn(const uint8_t* bytes, size_t count);
-  void Fail(const std::string& code, const std::string& message) override;
-  SendCounters counters() const override;
-
- private:
-  bool HasWork() override { return readable_ && !ended_; }
-  bool Build(Buffer* buffer, Stream* stream) override;
-  void Released(const Buffer& buffer) override;
-  void Advanced() override;
-  void OnListener();
-  void Carry(int fd);
-  void OnLocal(uint32_t events);
-  void FlushReturn();
-  void Hide();
-
-  std::unique_ptr<LocalSocket> listener_;
-  std::unique_ptr<LocalSocket> local_;
-  std::string path_;
-  bool readable_ = false;
-  bool ended_ = false;
-  bool drained_ = false;
-  uint64_t end_seq_ = 0;
-  uint64_t local_bytes_ = 0;
-  uint64_t acked_bytes_ = 0;
-  std::vector<uint8_t> return_;
-};
-
-class ByteReceiver final : public Receiver {
- public:
-  // With `one_way`, this object only writes to `fd`, and another reader handles the reverse
-  // direction.
-  ByteReceiver(Link* link, int handle, TransferName name, uint64_t window_bytes, int fd,
-               bool one_way = false);
-  ~ByteReceiver() override;
-  const char* Check(const FrameHeader& header, Buffer* buffer) override;
-  bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
-  void Fail(const std::string& code, const std::string& message) override;
-  // Reports that JavaScript has consumed this many of the bytes that the local program wrote back
-  // to the socket, so that more of them may be read.
-  void ReturnTaken(size_t bytes);
-
- private:
-  void OnLocal(uint32_t events);
-  void Flush();
-  void ReadReturn();
-
-  std::unique_ptr<LocalSocket> local_;
-  std::array<Buffer*, kOutstandingMax> held_{};  // by sequence, until written in order
-  size_t write_offset_ = 0;
-  bool return_ended_ = false;
-  size_t return_untaken_bytes_ = 0;
 };
 
 }  // namespace dwcp

@@ -59,7 +59,15 @@ export interface PageClasses {
   readonly rawPages: number;
 }
 
-export interface PageSendCounters extends PageClasses {
+/** What references to disks that both hosts can read have read from them. Absent means 0. */
+export interface StorageReads {
+  /** The bytes that the sender read to index the disks. */
+  readonly indexedBytes?: number;
+  /** The memory that the receiver reads from the disks. Refused pages do not count. */
+  readonly referencedBytes?: number;
+}
+
+export interface PageSendCounters extends PageClasses, StorageReads {
   /** The bytes of all non-zero pages before encoding. */
   readonly rawBytes: number;
   readonly wireBytes: number;

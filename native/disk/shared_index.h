@@ -1,0 +1,44 @@
+// Indexes the disks that both hosts can read, on one thread, while the index is already in use.
+#pragma once
+#include <atomic>
+#include <condition_variable>
+#include <memory>
+#include <mutex>
+#include <vector>
+
+#include "codec/storage.h"
+#include "disk/shared_file.h"
+
+namespace dwcp::disk {
+
+class SharedIndex final : public StorageIndex, public std::enable_shared_from_this<SharedIndex> {
+ public:
+  // Reads at most `bytes_max` of all files together. Holes are skipped, and do not count.
+  SharedIndex(std::vector<SharedFile> files, uint64_t bytes_max)
+      : files_(std::move(files)), pages_max_(bytes_max / kPageBytes) {}
+
+  void SetReading(bool is_reading) override;
+  bool is_complete() const override { return is_complete_; }
+  uint64_t read_bytes() const override { return read_bytes_; }
+  bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const override;
+  void Close() override;
+
+ private:
+  using Tables = std::vector<std::shared_ptr<const DiskContents>>;
+  void IndexAll();
+  void Index(Image* image, const DiskSecret& secret, uint64_t pages_max);
+  // Waits while indexing is paused. Returns false once the index is closed.
+  bool AwaitTurn();
+
+  const std::vector<SharedFile> files_;
+  const uint64_t pages_max_;
+  // Replaced as a whole, because encoding threads read it without `mutex_`.
+  std::shared_ptr<const Tables> tables_ = std::make_shared<const Tables>();
+  std::atomic<uint64_t> read_bytes_{0};
+  std::atomic<bool> is_complete_{false};
+  std::mutex mutex_;  // never held during I/O
+  std::condition_variable changed_;
+  bool is_reading_ = false, has_thread_ = false, is_closed_ = false;
+};
+
+}  // namespace dwcp::disk

@@ -1,0 +1,56 @@
+// Reads referenced pages from the disks that both hosts can read. Neighbouring pages share one
+// read, and several threads keep the storage's queue full.
+#pragma once
+#include <array>
+#include <condition_variable>
+#include <deque>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "codec/storage.h"
+#include "disk/shared_file.h"
+
+namespace dwcp::disk {
+
+class SharedReader final : public StorageReader, public std::enable_shared_from_this<SharedReader> {
+ public:
+  explicit SharedReader(std::vector<SharedFile> files);
+
+  // Names the files that may be opened. Reads wait for this call, and fail for any other file.
+  void Allow(const std::vector<std::string>& paths);
+  bool Knows(const ContentHash& name) const override { return FileOf(name) < files_.size(); }
+  std::unique_ptr<StorageRead> Read(std::vector<ContentHash> names,
+                                    std::function<void()> on_done) override;
+  // Ends the threads, without waiting for them. They close the files.
+  void Close();
+
+ private:
+  static constexpr size_t kThreadsMax = 16;
+  struct Run;
+  struct Job;
+  class Handle;
+  struct Task {
+    std::shared_ptr<Job> job;
+    Run* run;
+  };
+  size_t FileOf(const ContentHash& name) const;
+  std::shared_ptr<Job> Plan(std::vector<ContentHash> names) const;
+  // These two require `mutex_`.
+  bool IsStuck() const;
+  void Dispatch();
+  void Work(size_t thread);
+
+  const std::vector<SharedFile> files_;
+  std::deque<DiskContents> contents_;  // by file
+  std::mutex mutex_;                   // never held during I/O
+  std::condition_variable changed_;
+  std::deque<Task> tasks_;
+  std::vector<bool> is_usable_;  // by file: allowed, and no read has failed
+  size_t threads_ = 0, idle_ = 0;
+  std::array<uint64_t, kThreadsMax> reading_since_us_{};  // 0 while the thread is idle
+  bool is_allowed_ = false, is_closed_ = false;
+};
+
+}  // namespace dwcp::disk

@@ -1,0 +1,87 @@
+#include "engine/transfer/sent_references.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace dwcp {
+namespace {
+
+// Ticks stop while the link is down, and that time is not the storage's fault.
+constexpr uint64_t kTickUsMax = 200000;
+
+}  // namespace
+
+bool ChunkReferences::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
+  if (first_ != nullptr && first_->Holds(bytes, crc, hash)) return true;
+  if (index_ == nullptr || !index_->Name(bytes, crc, hash)) return false;
+  pages_.push_back(page_);
+  return true;
+}
+
+void SentReferences::Tick(uint64_t now_us, bool has_pages, bool is_encoded) {
+  const uint64_t before_us = std::exchange(ticked_us_, now_us);
+  if (has_ended_ || before_us == 0) return;
+  if (has_pages) {
+    const bool was_indexing = is_allowed_ && !index_->is_complete();
+    const bool was_reading = std::exchange(has_referenced_, false) || waiting_pages_ > 0;
+    account_.Elapsed(std::min(kTickUsMax, now_us - before_us), was_indexing || was_reading);
+  }
+  is_allowed_ = is_encoded && account_.allows();
+  index_->SetReading(is_allowed_ && has_pages);
+}
+
+void SentReferences::Queued(const PageSet& pages) {
+  if (has_ended_) return;
+  for (uint64_t page = pages.Next(0); page < pages.page_count(); page = pages.Next(page + 1)) {
+    if (queued_.Has(page)) return End();
+    queued_.Add(page);
+  }
+}
+
+void SentReferences::End() {
+  if (std::exchange(has_ended_, true)) return;
+  is_allowed_ = false;
+  index_->Close();
+}
+
+void SentReferences::Built(const ChunkReferences& chunk, const EncodedPages& built,
+                           Buffer* buffer) {
+  const uint32_t name_bytes = std::min(built.encoded_bytes, built.known * uint32_t{kKnownBytes});
+  if (built.whole > 0) {
+    whole_pages_ += built.whole;
+    whole_bytes_ += built.encoded_bytes - name_bytes;
+  }
+  if (chunk.pages().empty()) return;
+  for (const uint32_t page : chunk.pages()) referenced_.Add(page);
+  buffer->stored_pages = static_cast<uint32_t>(chunk.pages().size());
+  waiting_pages_ += buffer->stored_pages;
+  waiting_bytes_ += buffer->payload_bytes;
+  accepted_pages_ += buffer->stored_pages;
+  has_referenced_ = true;
+}
+
+void SentReferences::Released(const Buffer& buffer) {
+  account_.Acknowledged(buffer.wire_bytes());
+  if (buffer.stored_pages == 0) return;
+  waiting_pages_ -= buffer.stored_pages;
+  waiting_bytes_ -= buffer.payload_bytes;
+  window_pages_ = std::min(kWindowPagesMax, window_pages_ + 1 + buffer.stored_pages / 16);
+  account_.Saved(buffer.stored_pages * (WholeBytes() - kKnownBytes));
+}
+
+bool SentReferences::Refused(uint32_t page) {
+  if (!referenced_.Has(page)) return false;
+  referenced_.Remove(page);
+  accepted_pages_--;
+  has_referenced_ = true;
+  window_pages_ = std::max(kWindowPagesMin, window_pages_ - 1);
+  account_.Saved(-WholeBytes());
+  return true;
+}
+
+double SentReferences::WholeBytes() const {
+  if (whole_pages_ == 0) return kPageBytes;
+  return static_cast<double>(whole_bytes_) / static_cast<double>(whole_pages_);
+}
+
+}  // namespace dwcp

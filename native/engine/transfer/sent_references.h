@@ -1,0 +1,84 @@
+// The sender's side of references to disks that both hosts can read. Storage and the link work side
+// by side: a page that is not indexed yet, or that storage has no time for, is sent in full.
+// Every method requires the engine's lock, unless it says otherwise.
+#pragma once
+#include <memory>
+#include <vector>
+
+#include "codec/page_encoder.h"
+#include "codec/storage.h"
+#include "core/refusal_log.h"
+#include "core/storage_account.h"
+#include "engine/transfer/staging.h"
+#include "memory/page_set.h"
+
+namespace dwcp {
+
+// The filter for one chunk: the link's own first, then the disks. Used without the engine's lock.
+class ChunkReferences final : public ContentFilter {
+ public:
+  // Either may be null.
+  ChunkReferences(std::shared_ptr<ContentFilter> first, std::shared_ptr<const StorageIndex> index)
+      : first_(std::move(first)), index_(std::move(index)) {}
+  // Names the page that the encoder gets next.
+  void At(uint64_t page) { page_ = static_cast<uint32_t>(page); }
+  bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) override;
+  void Refused() override {}
+  const std::vector<uint32_t>& pages() const { return pages_; }
+
+ private:
+  const std::shared_ptr<ContentFilter> first_;
+  const std::shared_ptr<const StorageIndex> index_;
+  uint32_t page_ = 0;
+  std::vector<uint32_t> pages_;
+};
+
+class SentReferences {
+ public:
+  SentReferences(std::shared_ptr<StorageIndex> index, uint64_t page_count)
+      : index_(std::move(index)), queued_(page_count), referenced_(page_count) {}
+  ~SentReferences() { End(); }
+
+  // `has_pages` says that pages are unacknowledged, and `is_encoded` that the link encodes them.
+  void Tick(uint64_t now_us, bool has_pages, bool is_encoded);
+  // References end with the first round, when a page is queued again: pages that were written since
+  // are rarely in the index, and must not wait for storage.
+  void Queued(const PageSet& pages);
+  // Whether storage has as many references to read as it may have.
+  bool is_full() const { return is_allowed_ && waiting_pages_ >= window_pages_; }
+  // The index for the next chunk, or null if it must make no references.
+  std::shared_ptr<const StorageIndex> index() const {
+    return is_allowed_ && !is_full() ? index_ : nullptr;
+  }
+  void Built(const ChunkReferences& chunk, const EncodedPages& built, Buffer* buffer);
+  void Released(const Buffer& buffer);
+  // Returns false if the page was not sent as such a reference.
+  bool Refused(uint32_t page);
+
+  // The size of the chunks that may be waiting for storage instead of using the link.
+  uint64_t waiting_bytes() const { return waiting_bytes_; }
+  uint64_t indexed_bytes() const { return index_->read_bytes(); }
+  uint64_t referenced_bytes() const { return accepted_pages_ * kPageBytes; }
+
+ private:
+  // The upper bound leaves room below the limit at which the sender would stop altogether.
+  static constexpr uint64_t kWindowPagesMin = 512, kWindowPagesMax = kNamedPagesMax * 3 / 4;
+  // Makes no more references, and frees the index.
+  void End();
+  // What a page takes on the wire if it is sent in full.
+  double WholeBytes() const;
+
+  const std::shared_ptr<StorageIndex> index_;
+  StorageAccount account_;
+  PageSet queued_, referenced_;
+  uint64_t ticked_us_ = 0;
+  // How many references may wait. Refusals shrink it to what the storage reads before the timeout.
+  uint64_t window_pages_ = kWindowPagesMax;
+  uint64_t waiting_pages_ = 0, waiting_bytes_ = 0, accepted_pages_ = 0;
+  uint64_t whole_pages_ = 0, whole_bytes_ = 0;
+  bool is_allowed_ = false;
+  bool has_referenced_ = false;  // since the last tick
+  bool has_ended_ = false;
+};
+
+}  // namespace dwcp

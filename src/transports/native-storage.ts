@@ -1,0 +1,29 @@
+/** Implements `SharedStorage` for one link of the native engine. See `native/disk/shared_*.h`. */
+import { randomBytes } from 'node:crypto';
+import { DISK_SECRET_BYTES, type NativeEngine, openSharedDisks } from '../native.ts';
+import type { DiskSecrets, SharedStorage, TransferName } from '../ports/transport.ts';
+
+export function nativeStorage(engine: NativeEngine, link: number): SharedStorage {
+  const share = (name: TransferName, secrets: DiskSecrets, indexBytesMax: number | null) => {
+    const files = Object.entries(secrets).map(([path, hex]) => ({
+      path,
+      secret: Buffer.from(hex, 'hex'),
+    }));
+    const disks = openSharedDisks(files, indexBytesMax);
+    engine.shareStorage(link, name.transferId, name.epoch, disks);
+    return disks;
+  };
+  return {
+    offer(transfer, files) {
+      const secrets = Object.fromEntries(
+        files.map((file) => [file, randomBytes(DISK_SECRET_BYTES).toString('hex')]),
+      );
+      const disks = share(transfer, secrets, null);
+      return { secrets, allow: (allowed) => disks.allow(allowed), close: () => disks.close() };
+    },
+    use(transfer, secrets, indexBytesMax) {
+      const disks = share(transfer, secrets, indexBytesMax);
+      return () => disks.close();
+    },
+  };
+}

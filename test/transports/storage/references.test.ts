@@ -1,0 +1,111 @@
+/** Pages that lie on a disk that both hosts can read, on storage that works and that does not. */
+import assert from 'node:assert/strict';
+import { execFile, execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { MIB } from '../bulk-pair.ts';
+import { MEMORY, type Sent, sendMemory, writeDisk } from './shared-disk.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'dwcp-references-'));
+after(() => rmSync(folder, { recursive: true }));
+const disk = (name: string, bytes?: Uint8Array, offset?: number): string =>
+  writeDisk(join(folder, name), bytes, offset);
+const afterASecond = ({ wireBytes }: { readonly wireBytes: number }): boolean =>
+  wireBytes > MIB / 2;
+
+describe('on storage that works', () => {
+  test('pages go by reference in the first round, and never later', async () => {
+    const [first, second] = await sendMemory({ sourceFile: disk('plain'), rounds: 2 });
+    assert.equal(first.indexedBytes, MEMORY.length);
+    assert.ok(first.referencedBytes > MEMORY.length / 2, JSON.stringify(first));
+    assert.ok(first.wireBytes < MEMORY.length - first.referencedBytes * 0.9);
+    assert.equal(second?.duplicatePages, first.duplicatePages);
+  });
+
+  test('a link that sends pages raw reads no disk', async () => {
+    const trial = { sourceFile: disk('unread'), policy: { kind: 'raw' } } as const;
+    const [sent] = await sendMemory({ ...trial, isEnough: afterASecond });
+    assert.deepEqual([sent.indexedBytes, sent.referencedBytes], [0, 0]);
+  });
+
+  test('the index of a disk of a terabyte skips its holes, and ends at its limit', async () => {
+    const [sent] = await sendMemory({
+      sourceFile: disk('large', Buffer.concat([MEMORY.subarray(6 * MIB), MEMORY]), 2 ** 40),
+      indexBytesMax: 2 * MIB,
+      isEnough: ({ indexedBytes }) => indexedBytes === 2 * MIB,
+    });
+    assert.equal(sent.indexedBytes, 2 * MIB);
+    // The index drops the few pages whose place in its table is crowded.
+    assert.ok(sent.duplicatePages > 480 && sent.duplicatePages <= 512, `${sent.duplicatePages}`);
+  });
+
+  test('pages of a disk that changed after it was indexed are sent in full', async () => {
+    const sourceFile = disk('changing');
+    let hasChanged = false;
+    const [sent] = await sendMemory({
+      sourceFile,
+      allow: (offer, { indexedBytes }) => {
+        if (hasChanged || indexedBytes !== MEMORY.length) return;
+        hasChanged = true;
+        // The second half lies beyond the new end.
+        writeDisk(sourceFile, randomBytes(MEMORY.length / 2));
+        offer.allow([sourceFile]);
+      },
+      isEnough: (_, refusedPages) => hasChanged && refusedPages > 0,
+    });
+    assert.ok(sent.refusedPages > 0);
+    assert.equal(sent.referencedBytes, 0);
+  });
+
+  for (const [what, allow] of [
+    ['is not allowed', ({ allow }: { allow(files: string[]): void }) => allow(['/another'])],
+    ['was not checked yet', () => {}],
+  ] as const) {
+    test(`the destination reads no file that ${what}`, async () => {
+      const isEnough = (_: unknown, refusedPages: number): boolean => refusedPages > 0;
+      const [sent] = await sendMemory({ sourceFile: disk('private'), allow, isEnough });
+      assert.ok(sent.refusedPages > 0);
+      assert.equal(sent.referencedBytes, 0);
+    });
+  }
+});
+
+describe('on faulty storage', () => {
+  const library = join(folder, 'faulty-storage.so');
+  const source = 'test/transports/storage/faulty-storage.cc';
+  execFileSync('c++', ['-shared', '-fPIC', '-o', library, source, '-ldl']);
+  const program = fileURLToPath(new URL('faulty-trial.js', import.meta.url));
+
+  /** The program has to exit too, although its reads still hang. */
+  async function sendWith(...names: readonly string[]): Promise<Sent> {
+    const env = { ...process.env, LD_PRELOAD: library };
+    const args = [program, ...names.map((name) => join(folder, name))];
+    const options = { env, timeout: 120_000, killSignal: 'SIGKILL' } as const;
+    return JSON.parse((await promisify(execFile)(process.execPath, args, options)).stdout);
+  }
+
+  for (const fault of ['hangs', 'fails']) {
+    test(`all pages arrive in full if the destination's disk ${fault}`, async () => {
+      const sent = await sendWith('source.works', `destination.${fault}`);
+      assert.ok(sent.refusedPages > 0);
+      assert.equal(sent.referencedBytes, 0);
+      assert.ok(sent.wireBytes < MEMORY.length * 1.02, `${sent.wireBytes} bytes`);
+    });
+
+    test(`all pages arrive in full if the source's disk ${fault}`, async () => {
+      const sent = await sendWith(`source.${fault}`, 'destination.works');
+      assert.deepEqual([sent.indexedBytes, sent.duplicatePages], [0, 0]);
+    });
+  }
+
+  test('the link carries the pages that a slow disk does not deliver in time', async () => {
+    const sent = await sendWith('source.works', 'destination.crawls');
+    assert.ok(sent.refusedPages > 0);
+    assert.equal(sent.referencedBytes, (sent.duplicatePages - sent.refusedPages) * 4096);
+  });
+});
