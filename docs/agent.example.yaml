@@ -91,6 +91,7 @@ migrations:
   resumeGraceMs: 300000
   allowPostcopy: false
   directUnderKvm: true
+  diskReferences: true
   maxCpuPercent: 0
   maxBandwidth: 0
 

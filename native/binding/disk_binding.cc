@@ -173,9 +173,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
 class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
-    return DefineClass(env, "DiskContents",
-                       {InstanceMethod<&ContentsWrap::Note>("note"),
-                        InstanceMethod<&ContentsWrap::Close>("close")});
+    return DefineClass(env, "DiskContents", {InstanceMethod<&ContentsWrap::Close>("close")});
   }
 
   explicit ContentsWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
@@ -190,17 +188,6 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   const std::shared_ptr<disk::DiskContents>& contents() const { return contents_; }
 
  private:
-  // JavaScript method note(firstPage, crcs): indexes consecutive disk pages by their CRCs.
-  void Note(const Napi::CallbackInfo& info) {
-    const auto bytes = info[1].As<Napi::Uint8Array>();
-    const uint64_t first = Wide(info[0]), count = bytes.ByteLength() / sizeof(PageCrc);
-    for (uint64_t i = 0; i < count && contents_ != nullptr; i++) {
-      PageCrc crc;
-      std::memcpy(&crc, bytes.Data() + i * sizeof crc, sizeof crc);
-      contents_->Note(first + i, crc);
-    }
-  }
-
   void Close(const Napi::CallbackInfo&) { contents_.reset(); }
 
   std::shared_ptr<disk::DiskContents> contents_;

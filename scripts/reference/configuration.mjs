@@ -111,6 +111,8 @@ const SECTIONS = {
       'Allow post-copy as a last resort. **Losing either host during post-copy loses the VM.**',
     'migrations.directUnderKvm':
       "KVM VMs use the direct path (shared RAM). With `false` they use QEMU's migration stream, and are started with private memory.",
+    'migrations.diskReferences':
+      "On a slow link, the destination may [read memory pages from the VM's disks](../how-to/disks.md#memory-that-is-also-on-a-disk). `false` on either host turns that off.",
     'migrations.maxCpuPercent': 'CPU limit for sending; 100 is one core.',
     'migrations.maxBandwidth': 'Limit for a migration without `--max-bandwidth`.',
     cache:

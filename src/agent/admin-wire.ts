@@ -325,6 +325,8 @@ export function receiptFromWire(wire: dwcp.AdminReceipt.$Properties): MigrationR
     cuts: wire.cuts ?? 0,
     restarts: wire.restarts ?? 0,
     heldPages: wire.heldPages ?? 0,
+    indexedBytes: wire.indexedBytes ?? 0,
+    referencedBytes: wire.referencedBytes ?? 0,
     transport: (wire.transport || null) as MigrationReceipt['transport'],
     transportFallback: wire.transportFallback || null,
     memory: (wire.memory || null) as MigrationReceipt['memory'],

@@ -146,6 +146,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     resumeGraceMs: config.migrations.resumeGraceMs,
     allowPostcopy: config.migrations.allowPostcopy,
     directUnderKvm: config.migrations.directUnderKvm,
+    diskReferences: config.migrations.diskReferences,
     maxCpuPercent: config.migrations.maxCpuPercent,
     migrationBandwidth: config.migrations.maxBandwidth,
     qemu: config.qemu,

@@ -106,6 +106,7 @@ export interface MigrationsConfig {
    */
   readonly allowPostcopy: boolean;
   readonly directUnderKvm: boolean;
+  readonly diskReferences: boolean;
   /** The CPU limit for sending migrations, in percent of one core; 0 is unlimited. */
   readonly maxCpuPercent: number;
   /** The limit in bytes per second for a migration that sets none; 0 is unlimited. */
@@ -270,6 +271,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       resumeGraceMs: of(NODE_FORMS.resumeGraceMs).default(NODE_DEFAULTS.resumeGraceMs),
       allowPostcopy: of(flag).default(false),
       directUnderKvm: of(flag).default(DIRECT_UNDER_KVM),
+      diskReferences: of(flag).default(true),
       maxCpuPercent: of(NODE_FORMS.maxCpuPercent).default(0),
       maxBandwidth: of(rate).default(0),
     })

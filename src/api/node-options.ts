@@ -143,6 +143,11 @@ export interface StartNodeOptions {
    * With false their memory goes through QEMU's migration stream.
    */
   readonly directUnderKvm?: boolean;
+  /**
+   * Whether a migration from or to this host may have the destination read memory pages from the
+   * VM's disks, when that is faster than sending them; default true.
+   */
+  readonly diskReferences?: boolean;
   /** The QEMU binary for incoming VMs; default `qemu-system-x86_64` on the PATH. */
   readonly qemu?: QemuBinary;
   /** The libvirtd whose domains this host manages; default: the one at libvirt's usual socket. */

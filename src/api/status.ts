@@ -102,6 +102,10 @@ export interface MigrationReceipt extends PageClasses {
    * already had them.
    */
   readonly heldPages: number;
+  /** The bytes that the source read from disks that both hosts can read, to find pages there. */
+  readonly indexedBytes: number;
+  /** The memory that the destination read from those disks instead of receiving it. */
+  readonly referencedBytes: number;
   /**
    * The transport that carried memory at the end; null if no data connection was open.
    * `transportFallback` says why RDMA was not used although it was requested.

@@ -67,11 +67,6 @@ export interface DiskSurvey {
  * `BulkLink.shareDisk`.
  */
 export interface DiskContents {
-  /**
-   * Records the unkeyed digests of the pages from `firstPage` on. Call it at the source, before
-   * sharing the index.
-   */
-  note(firstPage: number, crcs: Uint8Array): void;
   close(): void;
 }
 

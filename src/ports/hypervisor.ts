@@ -27,7 +27,7 @@ import type { StorageHandover } from './handover.ts';
 import type { DigestKey } from './memory.ts';
 import type { Remarks } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
-import type { BulkLink, PageClasses, TransferName } from './transport.ts';
+import type { BulkLink, PageClasses, StorageReads, TransferName } from './transport.ts';
 import type { QemuSettings } from './vmm/host.ts';
 import type {
   PostcopyGuest,
@@ -255,7 +255,7 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    */
   throttle(percent: number, done: Completion<void>): void;
   /** Returns the current counters. Cheap, and safe to call at any time. */
-  progress(): TransferProgress;
+  progress(): TransferProgress & StorageReads;
   /**
    * Pauses the VM, confirms that nothing writes to its memory any more, and sends the remaining
    * dirty pages. For the built-in test VM it completes when all pages are acknowledged. For QEMU it

@@ -47,6 +47,7 @@ test('a minimal file gets documented defaults', () => {
     resumeGraceMs: 300_000,
     allowPostcopy: false,
     directUnderKvm: true,
+    diskReferences: true,
     maxCpuPercent: 0,
     maxBandwidth: 0,
   });
@@ -131,7 +132,7 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
     [
       `${MINIMAL}\nmigrations: { concurent: 1 }`,
       /unknown key migrations\.concurent/,
-      /concurrent, resumeGraceMs, allowPostcopy, directUnderKvm, maxCpuPercent, maxBandwidth/,
+      /concurrent, resumeGraceMs, allowPostcopy, directUnderKvm, diskReferences, maxCpuPercent, maxBandwidth/,
     ],
     [`${MINIMAL}\nlink: { maxBandwidth: fast }`, /link\.maxBandwidth/, /100MiB\/s/],
     [`${MINIMAL}\nlog: { level: loud }`, /log\.level/, /trace, debug, info/],

@@ -34,6 +34,8 @@ export const RECEIPT: MigrationReceipt = {
   cuts: 2,
   restarts: 1,
   heldPages: 5,
+  indexedBytes: 16384,
+  referencedBytes: 8192,
   transport: 'rdma',
   transportFallback: null,
   memory: 'stream',

@@ -60,6 +60,8 @@ const RECEIPT = {
   cuts: 0,
   restarts: 0,
   heldPages: 0,
+  indexedBytes: 0,
+  referencedBytes: 0,
   transport: '',
   transportFallback: null,
   verified: true,

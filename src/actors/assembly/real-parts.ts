@@ -50,9 +50,10 @@ export function realParts(options: StartNodeOptions): NodeParts {
   return {
     clock: systemClock(),
     random: systemRandom(),
-    bulk: createNativeBulkTransport(
-      contentCache === undefined ? {} : { contentCache: openContentCache(contentCache) },
-    ),
+    bulk: createNativeBulkTransport({
+      contentCache: contentCache === undefined ? null : openContentCache(contentCache),
+      diskReferences: options.diskReferences,
+    }),
     hypervisors: new Map<GuestKind, Hypervisor>([
       ['memory', memoryHypervisor({ dataDir })],
       ['qemu', requiringMounts(qemuHypervisor(options), dataDir)],

@@ -1,9 +1,12 @@
 /** Computes the progress that users see from a transfer's counters. */
 import type { MigrationPhase } from '../../api.ts';
-import type { TransferProgress } from '../../ports/hypervisor.ts';
+import type { RoundReport, TransferProgress } from '../../ports/hypervisor.ts';
+import type { StorageReads } from '../../ports/transport.ts';
 import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
 import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
 import type { DwcpError } from '../../util/errors.ts';
+
+export type Transferred = TransferProgress & StorageReads;
 
 export const NO_TRANSFER: TransferProgress = {
   zeroPages: 0,
@@ -19,7 +22,7 @@ export const NO_TRANSFER: TransferProgress = {
 };
 
 /** Adds the counters of earlier attempts to those of the current one. */
-export function added(now: TransferProgress, before: TransferProgress): TransferProgress {
+export function added(now: Transferred, before: Transferred): Transferred {
   return {
     ...now,
     zeroPages: now.zeroPages + before.zeroPages,
@@ -30,6 +33,8 @@ export function added(now: TransferProgress, before: TransferProgress): Transfer
     rawBytes: now.rawBytes + before.rawBytes,
     wireBytes: now.wireBytes + before.wireBytes,
     ackedBytes: now.ackedBytes + before.ackedBytes,
+    indexedBytes: (now.indexedBytes ?? 0) + (before.indexedBytes ?? 0),
+    referencedBytes: (now.referencedBytes ?? 0) + (before.referencedBytes ?? 0),
   };
 }
 
@@ -59,21 +64,33 @@ const PAGE_BYTES = 4096;
 
 /**
  * Measures the compression ratio: memory bytes per wire byte since the previous sample, excluding
- * zero pages.
+ * zero pages and references to shared storage, which later rounds do not make.
  */
 export class CodecGain {
   #memoryBytes = 0;
   #wireBytes = 0;
 
-  sample(transfer: TransferProgress): number {
+  sample(transfer: Transferred): number {
     const { duplicatePages, deltaPages, compressedPages, rawPages, wireBytes } = transfer;
-    const memoryBytes = (duplicatePages + deltaPages + compressedPages + rawPages) * PAGE_BYTES;
+    const pages = duplicatePages + deltaPages + compressedPages + rawPages;
+    const memoryBytes = pages * PAGE_BYTES - (transfer.referencedBytes ?? 0);
     const memory = memoryBytes - this.#memoryBytes;
     const wire = wireBytes - this.#wireBytes;
     this.#memoryBytes = memoryBytes;
     this.#wireBytes = wireBytes;
     return wire > 0 ? Math.max(1, memory / wire) : 1;
   }
+}
+
+/**
+ * The highest rate to expect of the next round, or 0 for any. Only the first round refers to shared
+ * storage, so its rate with `referencedBytes` would predict too short a downtime.
+ */
+export function rateLimit(limit: number, round: RoundReport, referencedBytes: number): number {
+  if (referencedBytes <= 0) return limit;
+  const sentBytes = round.sentPages * PAGE_BYTES - referencedBytes;
+  const rate = Math.max(PAGE_BYTES, (sentBytes / round.elapsedUs) * 1e6);
+  return limit === 0 ? rate : Math.min(limit, rate);
 }
 
 const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {

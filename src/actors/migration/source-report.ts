@@ -2,7 +2,7 @@
  * Collects the source's measurements of a migration, and builds the status and receipt for users.
  */
 import type { HoldStatus, MigrationReceipt, MovedDisk } from '../../api.ts';
-import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor.ts';
+import type { OutgoingMigration, RoundReport, TransferProgress } from '../../ports/hypervisor.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
@@ -18,6 +18,8 @@ import {
   GoodputMeter,
   NO_TRANSFER,
   publicPhase,
+  rateLimit,
+  type Transferred,
 } from './progress.ts';
 import type { SessionStatus } from './shell.ts';
 import type { SourceSessionOptions, SourceSessionResult } from './source-options.ts';
@@ -41,10 +43,11 @@ export class SourceReport {
   readonly #gain = new CodecGain();
   readonly #startedAtUs: number;
   #outgoing: OutgoingMigration | null = null;
-  #transfer: TransferProgress = NO_TRANSFER;
+  #transfer: Transferred = NO_TRANSFER;
   /** The totals of earlier attempts, which ended when the destination's agent died. */
-  #spent: TransferProgress = NO_TRANSFER;
+  #spent: Transferred = NO_TRANSFER;
   #goodputBytesPerSec = 0;
+  #referencedBefore = 0;
   #stoppedMs = 0;
   #cutoverMs: number | null = null;
 
@@ -76,12 +79,21 @@ export class SourceReport {
    * The rates from which the state machine decides whether the migration converges, after each
    * round.
    */
-  afterRound(nowUs: number): { dirtyBytesPerSec: number; maxBytesPerSec: number } {
+  afterRound(
+    nowUs: number,
+    round: RoundReport | null,
+  ): { dirtyBytesPerSec: number; maxBytesPerSec: number } {
     this.sample(nowUs);
     // The bandwidth limit counts bytes on the wire. Multiplying it by the compression ratio
     // converts it to bytes of guest memory.
-    const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
-    return { dirtyBytesPerSec: this.#transfer.dirtyBytesPerSec, maxBytesPerSec };
+    const limit = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
+    const { dirtyBytesPerSec, referencedBytes = 0 } = this.#transfer;
+    const referenced = referencedBytes - this.#referencedBefore;
+    this.#referencedBefore = referencedBytes;
+    return {
+      dirtyBytesPerSec,
+      maxBytesPerSec: round ? rateLimit(limit, round, referenced) : limit,
+    };
   }
 
   receipt(
@@ -108,6 +120,8 @@ export class SourceReport {
       deltaPages: this.#transfer.deltaPages,
       compressedPages: this.#transfer.compressedPages,
       rawPages: this.#transfer.rawPages,
+      indexedBytes: this.#transfer.indexedBytes ?? 0,
+      referencedBytes: this.#transfer.referencedBytes ?? 0,
       cuts: this.#machine.cuts,
       restarts: this.#machine.restarts,
       heldPages: this.#machine.receivedEqualPages,
@@ -130,7 +144,7 @@ export class SourceReport {
 
   status(finish: SourceSessionResult | null, nowUs: number): SessionStatus {
     const { terms, from, to } = this.#options;
-    const transfer = this.#transfer;
+    const { indexedBytes: _, referencedBytes: __, ...transfer } = this.#transfer;
     const result = finish?.result ?? null;
     const isFailure = result !== null && result.type !== 'moved';
     const error = isFailure ? result.error : this.#machine.failure;

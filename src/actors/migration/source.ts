@@ -119,8 +119,9 @@ export class SourceSession {
       case 'outgoing':
         return this.#opened(message.outcome, context);
       case 'measured': {
-        const rates = this.#report.afterRound(context.nowUs());
-        return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
+        const { outcome } = message;
+        const rates = this.#report.afterRound(context.nowUs(), outcome.ok ? outcome.value : null);
+        return this.#step({ type: 'roundDone', outcome, ...rates }, context);
       }
       case 'cancel':
         return this.#cancel(message, context);

@@ -192,6 +192,13 @@ function describeDataPath({ memory, memoryReason }: MigrationReceipt): readonly 
   return memory === 'direct' ? ['memory was sent over the direct path (shared RAM)'] : [];
 }
 
+function describeStorage({ indexedBytes, referencedBytes }: MigrationReceipt): readonly string[] {
+  if (indexedBytes === 0) return [];
+  return [
+    `the destination read ${formatBytes(referencedBytes)} of memory from the VM's disks; the source read ${formatBytes(indexedBytes)} to find it`,
+  ];
+}
+
 function fallback({ transport, transportFallback }: MigrationReceipt): readonly string[] {
   if (transportFallback !== null) return [`transport fell back to TCP: ${transportFallback}`];
   return transport === 'rdma' ? ['transport: RDMA'] : [];
@@ -214,6 +221,7 @@ function describeReceipt(receipt: MigrationReceipt): string {
     `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, downtime ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
     ...describeCutover(receipt),
     ...describeDataPath(receipt),
+    ...describeStorage(receipt),
     ...fallback(receipt),
     ...survived(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),

@@ -89,9 +89,9 @@ export interface SourceMemory {
    */
   openPageCarrier(options: CarrierOptions, key: DigestKey): Carrier;
   /**
-   * Checks that the destination sees the disks that are not copied, and indexes them, so that
-   * memory pages that equal a disk block are sent as references. Completes with an idempotent
-   * function that stops this.
+   * Checks that the destination sees the disks that are not copied, and lets memory pages that
+   * equal one of their blocks be sent as references. Completes with an idempotent function that
+   * stops this.
    */
   shareKeptDisks(options: OutgoingOptions, done: Completion<() => void>): void;
 }

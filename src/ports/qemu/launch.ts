@@ -92,7 +92,7 @@ export interface DestinationSlot {
    */
   openFeeder(options: FeederOptions): Feeder;
   /**
-   * Opens the disks that both hosts see, so that the source can send a memory page that equals a
+   * Offers the disks that both hosts see, so that the source can send a memory page that equals a
    * block of such a disk as a reference to that block.
    */
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer;

@@ -1,11 +1,11 @@
 /** Carries QEMU's migration stream to the other host. */
 import type { DwcpError } from '../../util/errors.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
-import type { BulkLink, PageClasses, TransferName } from '../transport.ts';
+import type { BulkLink, PageClasses, StorageReads, TransferName } from '../transport.ts';
 
 export interface Carried {
   /** Page counts by encoding. Null when the stream passes through unparsed. */
-  readonly pages: (PageClasses & { readonly rawBytes: number }) | null;
+  readonly pages: (PageClasses & StorageReads & { readonly rawBytes: number }) | null;
   readonly wireBytes: number;
   readonly ackedBytes: number;
   /** Bytes that were read from QEMU but have not reached the other host yet. */

@@ -43,6 +43,14 @@ export const NOISY: readonly string[] = withNoise(2 ** 20);
 /** More data than can be in flight, so QEMU cannot have sent all of it when the link is cut. */
 export const LOUD: readonly string[] = withNoise(16 * 2 ** 20);
 
+/** `WITH_CACHED_DISK` is `LOUD` with a disk of the same data, as if the guest had read it. */
+export const CACHED_DISK: string = join(folder, `noise-${16 * 2 ** 20}.bin`);
+export const WITH_CACHED_DISK: readonly string[] = [
+  ...LOUD,
+  '-drive',
+  `if=virtio,format=raw,file=${CACHED_DISK}`,
+];
+
 /**
  * Resolves when the guest's counter has advanced by `by`, and checks that it has skipped no number.
  */

@@ -11,7 +11,6 @@ import {
   folder,
   GUEST,
   type Hosts,
-  LOUD,
   MACHINE,
   type Mode,
   NOISY,
@@ -151,15 +150,3 @@ test('an agent adopts a running QEMU by its socket, and after kill -9 of that ag
     assert.deepEqual([guest?.pid, guest?.state], [process.pid, 'running']);
     await kill(process);
   }));
-
-test('memory that lies on a shared disk goes by name', () =>
-  withHosts(async ({ a, watch }) => {
-    const file = join(folder, `noise-${16 * 2 ** 20}.bin`);
-    const args = [...LOUD, '-drive', `if=virtio,format=raw,file=${file}`];
-    await a.startGuest('qemu', 'vm', { args, sharedDisks: [file] });
-    await watch.ready();
-    const wishes = { to: 'b', disks: 'auto', maxDowntimeMs: 5_000 } as const;
-    const { verified, duplicatePages } = await a.migrate('vm', wishes, () => {});
-    assert.equal(verified, true);
-    assert.ok(duplicatePages > 100, `${duplicatePages} of the noise's 4096 pages`);
-  }, 'internet'));

@@ -12,11 +12,12 @@ import { freeMemoryBytes, reserveMemory } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { findRam, holesOf, trackRam } from '../../vmm/direct/ram-files.ts';
 import { readDiskTerms, readOffers } from '../../vmm/disk-terms.ts';
+import { referToDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { SourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
-import { KeptDisks } from '../kept-disks.ts';
+import { keptFiles } from '../disks/kept-files.ts';
 import type { RealQemuProcess } from '../process.ts';
 
 export function sourceMemory(process: RealQemuProcess, memoryBytes: number): SourceMemory {
@@ -33,8 +34,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     shareKeptDisks: (options, done) =>
       complete(async () => {
         readOffers(options.endpoint, readDiskTerms(options));
-        const kept = await KeptDisks.index(options, memoryBytes);
-        return () => kept.close();
+        return referToDisks(options, keptFiles(options), memoryBytes);
       }, done),
   };
 }

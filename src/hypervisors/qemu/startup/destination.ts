@@ -6,6 +6,7 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { DriveDefinition } from '../../vmm/definition.ts';
 import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
 import { folderOf } from '../../vmm/find-process.ts';
 import { requireNeeds } from '../../vmm/host/needs.ts';
@@ -65,9 +66,15 @@ export class DestinationQemu {
    */
   #masks: readonly string[] = [];
   #networks: VmNetworks | null = null;
+  #drives: readonly DriveDefinition[] = [];
 
   constructor(parts: DestinationParts) {
     this.#parts = parts;
+  }
+
+  /** The drives of the QEMU that `start` returned. Empty if the source did not describe its own. */
+  get drives(): readonly DriveDefinition[] {
+    return this.#drives;
   }
 
   /** Rejects with `ERR_DWCP_INCOMPATIBLE` when the started QEMU differs from the source's VM. */
@@ -80,7 +87,11 @@ export class DestinationQemu {
     refuseStaleDestination(dataDir, pid);
     await warnOfOtherFirmware(description.launch, this.#parts.remarks);
     if (terms.vm === null) checkMachine(description, guest.description);
-    else checkDefinition(name, terms.vm, await readDefinition(qmp, folderOf(pid)));
+    else {
+      const found = await readDefinition(qmp, folderOf(pid));
+      checkDefinition(name, terms.vm, found);
+      this.#drives = found.drives;
+    }
     const [blocks, cpu] = await Promise.all([readRamBlocks(qmp), guest.cpu()]);
     if (terms.cpu !== null && cpu !== null) refuseLesserCpu(name, terms.cpu, cpu);
     checkRamBlocks(name, terms.ramBlocks, blocks);

@@ -11,6 +11,7 @@ import type {
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { DestinationSlot, KeptDisksOffer, LaunchedQemu } from '../../../ports/qemu/launch.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
+import type { StorageOffer } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
@@ -21,13 +22,14 @@ import { freeMemoryBytes, reserveMemory, smallPagesBytes } from '../../free-memo
 import { openRamDigests, type RamDigests } from '../../vmm/digests/ram-digests.ts';
 import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
 import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
+import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { removeRunDirectory } from '../../vmm/run-directory.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { checkLeftAlone, mayFillEarly } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
+import { keptFiles } from '../disks/kept-files.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
-import { KeptDisks } from '../kept-disks.ts';
 import { type DestinationTerms, HONOURED_TERMS } from '../launch/destination-terms.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';
 import { admit, placeableFiles } from './host-needs.ts';
@@ -55,6 +57,7 @@ export class RealSlot implements DestinationSlot {
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #current: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
   #digests: RamDigests | null = null;
+  #offer: StorageOffer | null = null;
   #isMapped = false;
 
   constructor(parts: SlotParts) {
@@ -97,6 +100,7 @@ export class RealSlot implements DestinationSlot {
       if (this.#isMapped && this.#current === null)
         await checkLeftAlone(pid, files, this.#ram.files);
       this.#current = { pid, files };
+      this.#allowDisks();
       return {
         guest,
         streamPath: join(runDirectory, 'in'),
@@ -140,7 +144,14 @@ export class RealSlot implements DestinationSlot {
   }
 
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer {
-    return KeptDisks.offer(options);
+    this.#offer = offerDisks(options, keptFiles(options.description));
+    if (this.#current !== null) this.#allowDisks();
+    return this.#offer;
+  }
+
+  /** The source's list of drives proves nothing. This QEMU's own have passed the allow list. */
+  #allowDisks(): void {
+    this.#offer?.allow(filesOfDrives(this.#destination.drives));
   }
 
   readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array {

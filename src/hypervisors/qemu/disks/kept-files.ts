@@ -1,0 +1,15 @@
+import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
+import { asDefinition } from '../../vmm/definition.ts';
+import { readDiskTerms } from '../../vmm/disk-terms.ts';
+import { filesOfDrives } from '../../vmm/disks/references.ts';
+
+/** The files of the drives that a migration does not copy, as the source describes them. */
+export function keptFiles({
+  launch = {},
+  disks = [],
+}: Pick<OutgoingOptions, 'launch' | 'disks'>): readonly string[] {
+  if (launch['namesByKeptDisks'] !== true) return [];
+  const copied = readDiskTerms({ launch, disks }).copied.map(({ nodeName }) => nodeName);
+  const drives = asDefinition(launch['vm'])?.drives ?? [];
+  return filesOfDrives(drives.filter(({ medium }) => medium && !copied.includes(medium.nodeName)));
+}

@@ -1,0 +1,58 @@
+/**
+ * Chooses the files from which the destination may read memory pages instead of receiving them: the
+ * VM's disks that are not copied. The link decides whether that pays.
+ */
+import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
+import type { StorageOffer, TransferName } from '../../../ports/transport.ts';
+import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
+import type { DriveDefinition } from '../definition.ts';
+import { secretSchema } from '../disk-terms.ts';
+
+const FILES_MAX = 16;
+/**
+ * How much the source may read to index the disks. The more a disk exceeds the RAM, the fewer of its
+ * blocks are cached there. The largest index takes 128 MiB.
+ */
+const INDEX_BYTES = { perMemoryByte: 8, max: 32 * 2 ** 30 };
+const NO_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} };
+
+/** At the destination. No file is opened until the caller allows it. */
+export function offerDisks(options: IncomingOptions, files: readonly string[]): StorageOffer {
+  const { storage } = options.link;
+  const offered = usable(files);
+  return storage && offered.length > 0 ? storage.offer(pagesOf(options), offered) : NO_OFFER;
+}
+
+/**
+ * At the source, uses those of the VM's `files` that the destination offers. Returns an idempotent
+ * function that ends this.
+ */
+export function referToDisks(
+  options: OutgoingOptions,
+  files: readonly string[],
+  memoryBytes: number,
+): () => void {
+  const { storage } = options.link;
+  const offered = readEndpoint(options.endpoint).keptDisks;
+  const secrets = usable(files).flatMap((file) => {
+    const secret = secretSchema.safeParse(offered[file]).data;
+    return secret === undefined ? [] : [[file, secret] as const];
+  });
+  if (storage === undefined || secrets.length === 0) return () => {};
+  const indexBytesMax = Math.min(INDEX_BYTES.max, INDEX_BYTES.perMemoryByte * memoryBytes);
+  return storage.use(pagesOf(options), Object.fromEntries(secrets), indexBytesMax);
+}
+
+export function filesOfDrives(drives: readonly DriveDefinition[]): readonly string[] {
+  return drives.flatMap(({ medium }) => (medium ? [...medium.backingFiles, medium.file] : []));
+}
+
+/** Leaves out what only QEMU can open, such as a Ceph image. */
+function usable(files: readonly string[]): readonly string[] {
+  return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, FILES_MAX);
+}
+
+function pagesOf({ transferId, epoch }: TransferName): TransferName {
+  return { transferId: pagesTransferId(transferId), epoch };
+}

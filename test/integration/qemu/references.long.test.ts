@@ -1,0 +1,44 @@
+/** A VM whose memory also lies on its shared disk migrates with `--disks auto`. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { startSeparateCluster } from '../../util/separate-hosts.ts';
+import { CACHED_DISK, countsOn, qemu, startByHand, WITH_CACHED_DISK, withHosts } from './hosts.ts';
+
+const MIB = 2 ** 20;
+const sharedDisks = [CACHED_DISK];
+
+test('the destination reads memory from a shared disk on both data paths, unless the link is fast', () =>
+  withHosts(async ({ cluster, a, b, watch }) => {
+    const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
+    const args = WITH_CACHED_DISK.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial'));
+    const { qmpPath } = await startByHand(cluster, [...serial, ...args]);
+    await a.startGuest('qemu', 'vm', { qmpPath, sharedDisks });
+    await watch.ready();
+    for (const [from, to, dataPath] of [
+      [a, 'b', 'stream'],
+      [b, 'a', 'direct'],
+    ] as const) {
+      const wishes = { to, disks: 'auto', maxBandwidth: MIB / 2, maxDowntimeMs: 5_000 } as const;
+      const receipt = await from.migrate('vm', wishes, () => {});
+      const { memory, verified, indexedBytes, referencedBytes, wireBytes } = receipt;
+      assert.deepEqual([memory, verified, indexedBytes], [dataPath, true, 16 * MIB]);
+      assert.ok(referencedBytes > 8 * MIB && wireBytes < 8 * MIB, JSON.stringify(receipt));
+      await countsOn(watch, 10);
+    }
+    await a.setLinkMode('b', 'datacenter');
+    const { verified, indexedBytes } = await a.migrate('vm', { to: 'b', disks: 'auto' }, () => {});
+    assert.deepEqual([verified, indexedBytes], [true, 0]);
+  }, 'internet'));
+
+test('with migrations.diskReferences off, no disk is read', async (t) => {
+  const link = { mode: 'internet', chunkBytes: 2 ** 16 } as const;
+  const settings = { qemu, link, migrations: { diskReferences: false } };
+  const cluster = await startSeparateCluster({ settings });
+  t.after(() => cluster.stop());
+  const a = cluster.clients.get('a') ?? assert.fail();
+  await a.startGuest('qemu', 'vm', { args: WITH_CACHED_DISK, sharedDisks });
+  const wishes = { to: 'b', disks: 'auto', maxBandwidth: 8 * MIB, maxDowntimeMs: 5_000 } as const;
+  const { verified, indexedBytes, wireBytes } = await a.migrate('vm', wishes, () => {});
+  assert.deepEqual([verified, indexedBytes], [true, 0]);
+  assert.ok(wireBytes > 16 * MIB);
+});
