@@ -20,7 +20,7 @@ import {
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Remarks } from '../../ports/remarks.ts';
-import type { ByteReceiveEvent } from '../../ports/transport.ts';
+import type { ByteReceiveEvent, StorageOffer } from '../../ports/transport.ts';
 import type { Feeder } from '../../ports/vmm/feeder.ts';
 import { emulatedTpms, keepingTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
@@ -38,8 +38,10 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
 import { DevicePipe } from '../vmm/direct/device-pipe.ts';
+import { offerDisks } from '../vmm/disks/references.ts';
 import { admitCutover } from './admission.ts';
 import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
+import { keptFiles } from './disks/kept-files.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
@@ -60,6 +62,8 @@ interface Prepared {
   /** Null if the RAM comes in QEMU's stream. */
   readonly memory: ArrivingMemory | null;
   readonly cookie: string;
+  /** The disks that the destination may read memory pages from. They have passed the allow list. */
+  readonly files: readonly string[];
   readonly remarks: Remarks;
 }
 
@@ -111,6 +115,7 @@ export function* prepareDomain(
       socket,
       memory,
       cookie: cookieText(answer),
+      files: keptFiles(live, options.description),
       remarks: confirmingMetadata(remarks, options.description),
     });
   } catch (error) {
@@ -156,6 +161,7 @@ export class DomainIncoming implements IncomingGuest {
   readonly #socket: StreamSocket;
   readonly #memory: ArrivingMemory | null;
   readonly #feeder: Feeder;
+  readonly #disks: StorageOffer;
   readonly #returnPath = new ReturnPath();
   #watch: Timer | null = null;
   #failure: DwcpError | null = null;
@@ -168,7 +174,7 @@ export class DomainIncoming implements IncomingGuest {
   constructor(
     domain: Domain,
     options: IncomingOptions,
-    { socket, memory, cookie, remarks }: Prepared,
+    { socket, memory, cookie, files, remarks }: Prepared,
   ) {
     const { streams } = domain.host;
     const { memoryBytes } = options.description;
@@ -190,7 +196,9 @@ export class DomainIncoming implements IncomingGuest {
     const offer = memory
       ? ({ path: 'direct', isEmpty: memory.wasEmpty, holdsPages: false } as const)
       : ({ path: 'stream', stagingBytes: staging, reason: remarks.streamReason ?? null } as const);
-    this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: {} }), cookie };
+    this.#disks = offerDisks(options, files);
+    this.#disks.allow(files);
+    this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: this.#disks.secrets }), cookie };
     if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLost(domain.id.name));
     this.#watchQemu();
   }
@@ -290,6 +298,7 @@ export class DomainIncoming implements IncomingGuest {
     this.#isClosed = true;
     this.#watch?.cancel();
     this.#feeder.close();
+    this.#disks.close();
     this.#memory?.close();
     this.#socket.remove();
   }

@@ -23,6 +23,7 @@ import {
   type DomainSourceInput,
   type DomainSourceTag,
 } from '../../protocols/libvirt/source.ts';
+import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { fieldsOf, listOf, numberOf } from '../../protocols/vmm/answers.ts';
 import { readEndpoint } from '../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
@@ -31,9 +32,11 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { passThrough } from '../vmm/carrier.ts';
+import { referToDisks } from '../vmm/disks/references.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { PendingRequests } from '../vmm/pending-requests.ts';
+import { keptFiles } from './disks/kept-files.ts';
 import type { Domain } from './domain.ts';
 import { Job } from './job.ts';
 import { SOURCE_FLAGS } from './removal.ts';
@@ -58,6 +61,7 @@ interface Opened {
   readonly socket: StreamSocket;
   readonly digests: MemoryDigests | null;
   readonly isStaged: boolean;
+  readonly files: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => Carrier;
 }
 
@@ -69,6 +73,7 @@ export class DomainOutgoing implements OutgoingMigration {
   readonly #options: OutgoingOptions;
   readonly #opened: Opened;
   readonly #carrier: Carrier;
+  readonly #stopReferences: () => void;
   readonly #machine: DomainSource;
   readonly #runner: MachineRunner<DomainSourceTag, DomainSourceInput, DomainSourceEffect>;
   readonly #pending = new PendingRequests();
@@ -88,6 +93,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const { streams, later } = domain.host;
     const cookie = cookieOf(options.endpoint);
     const job = yield* begin(domain, options);
+    const files = keptFiles(parseXml(readLaunch(options.launch).xml), options);
     const digests = ownCarrier
       ? null
       : yield* call<MemoryDigests>((done) => streams.openDigests(domain, options.digestKey, done));
@@ -104,6 +110,7 @@ export class DomainOutgoing implements OutgoingMigration {
         socket,
         digests,
         isStaged,
+        files,
         openCarrier,
       });
     } catch (error) {
@@ -136,6 +143,7 @@ export class DomainOutgoing implements OutgoingMigration {
     // The end of QEMU's stream comes before Perform returns, and so is too early for the freeze.
     const carried = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
     this.#carrier = opened.openCarrier({ ...carried, onFailure });
+    this.#stopReferences = referToDisks(options, opened.files, domain.memoryBytes);
     opened.job.onLost = onFailure;
     this.#runner.listen();
   }
@@ -170,6 +178,7 @@ export class DomainOutgoing implements OutgoingMigration {
 
   /** Completes when Perform has returned. */
   stopAndCopy(done: Completion<RoundReport>): void {
+    this.#stopReferences();
     this.#request({ type: 'stopAndCopy' }, done);
   }
 
@@ -198,6 +207,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#isClosed = true;
     this.#runner.send({ type: 'close' });
     this.#runner.stopListening();
+    this.#stopReferences();
     this.#carrier.close();
     this.#opened.digests?.close();
     this.#opened.socket.remove();

@@ -1,4 +1,4 @@
-/** A VM whose memory also lies on its shared disk migrates with `--disks auto`. */
+/** A VM whose memory also lies on its shared disk migrates with default options. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
@@ -18,7 +18,7 @@ test('the destination reads memory from a shared disk on both data paths, unless
       [a, 'b', 'stream'],
       [b, 'a', 'direct'],
     ] as const) {
-      const wishes = { to, disks: 'auto', maxBandwidth: MIB / 2, maxDowntimeMs: 5_000 } as const;
+      const wishes = { to, maxBandwidth: MIB / 2, maxDowntimeMs: 5_000 };
       const receipt = await from.migrate('vm', wishes, () => {});
       const { memory, verified, indexedBytes, referencedBytes, wireBytes } = receipt;
       assert.deepEqual([memory, verified, indexedBytes], [dataPath, true, 16 * MIB]);
@@ -26,7 +26,7 @@ test('the destination reads memory from a shared disk on both data paths, unless
       await countsOn(watch, 10);
     }
     await a.setLinkMode('b', 'datacenter');
-    const { verified, indexedBytes } = await a.migrate('vm', { to: 'b', disks: 'auto' }, () => {});
+    const { verified, indexedBytes } = await a.migrate('vm', { to: 'b' }, () => {});
     assert.deepEqual([verified, indexedBytes], [true, 0]);
   }, 'internet'));
 
@@ -37,7 +37,7 @@ test('with migrations.diskReferences off, no disk is read', async (t) => {
   t.after(() => cluster.stop());
   const a = cluster.clients.get('a') ?? assert.fail();
   await a.startGuest('qemu', 'vm', { args: WITH_CACHED_DISK, sharedDisks });
-  const wishes = { to: 'b', disks: 'auto', maxBandwidth: 8 * MIB, maxDowntimeMs: 5_000 } as const;
+  const wishes = { to: 'b', maxBandwidth: 8 * MIB, maxDowntimeMs: 5_000 };
   const { verified, indexedBytes, wireBytes } = await a.migrate('vm', wishes, () => {});
   assert.deepEqual([verified, indexedBytes], [true, 0]);
   assert.ok(wireBytes > 16 * MIB);

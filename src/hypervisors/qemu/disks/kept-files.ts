@@ -8,7 +8,6 @@ export function keptFiles({
   launch = {},
   disks = [],
 }: Pick<OutgoingOptions, 'launch' | 'disks'>): readonly string[] {
-  if (launch['namesByKeptDisks'] !== true) return [];
   const copied = readDiskTerms({ launch, disks }).copied.map(({ nodeName }) => nodeName);
   const drives = asDefinition(launch['vm'])?.drives ?? [];
   return filesOfDrives(drives.filter(({ medium }) => medium && !copied.includes(medium.nodeName)));

@@ -104,6 +104,7 @@ export class RealInspector implements QemuInspector {
       const files = await describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks);
       const running = runningVm(qmp, this.#pid, remarks);
       const runTime = await describeRunTime(running, launch, disks.copied);
+      // Only an older destination reads this. It stalls on hanging storage, so it is no default.
       const namesByKeptDisks = wishes.disks === 'auto';
       const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
       return {
