@@ -78,6 +78,7 @@
         'engine/transfer/sent_references.cc',
         'engine/transfer/waiting_chunks.cc',
         'engine/transfer/pipe_transfer.cc',
+        'engine/path_facts.cc',
         'engine/pollable.cc',
         'engine/stream/page_pipe.cc',
         'engine/stream/rdma_fabric.cc',

@@ -1,9 +1,5 @@
 #include "engine/link.h"
 
-#include <linux/tcp.h>
-#include <netinet/in.h>
-#include <sys/socket.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -14,24 +10,6 @@ namespace dwcp {
 namespace {
 
 constexpr uint64_t kWireIntervalUs = 400000;
-
-void AddFacts(int fd, PathFacts* facts) {
-  tcp_info info{};
-  socklen_t size = sizeof info;
-  if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) < 0) return;
-  const bool is_first = facts->streams++ == 0;
-  facts->rtt_us = is_first ? info.tcpi_rtt : std::min<uint64_t>(facts->rtt_us, info.tcpi_rtt);
-  if (info.tcpi_min_rtt != ~0u) {
-    facts->rtt_min_us = facts->rtt_min_us == 0
-                            ? info.tcpi_min_rtt
-                            : std::min<uint64_t>(facts->rtt_min_us, info.tcpi_min_rtt);
-  }
-  facts->rtt_var_us = std::max<uint64_t>(facts->rtt_var_us, info.tcpi_rttvar);
-  facts->segments_sent += info.tcpi_segs_out;
-  facts->segments_resent += info.tcpi_total_retrans;
-  facts->busy_us += info.tcpi_busy_time;
-  facts->held_us += info.tcpi_rwnd_limited + info.tcpi_sndbuf_limited;
-}
 
 }  // namespace
 
@@ -160,7 +138,7 @@ PathFacts Link::Facts(size_t streams_max) {
   const size_t count = std::min(streams_max, streams_.size());
   for (size_t i = 0; i < count; i++) {
     // Always sample the oldest streams, because the caller compares counters between calls.
-    AddFacts(streams_[i]->fd(), &facts);
+    facts.Add(streams_[i]->fd());
   }
   return facts;
 }

@@ -13,6 +13,9 @@ struct PathFacts {
   // the part of it limited by the receive window or the send buffer rather than by the network.
   uint64_t segments_sent = 0, segments_resent = 0;
   uint64_t busy_us = 0, held_us = 0;
+
+  // Samples one more stream. A descriptor that is no TCP socket is left out.
+  void Add(int fd);
 };
 
 }  // namespace dwcp
