@@ -50,3 +50,32 @@ test('a destination that never starts is given up', () => {
   assert.equal(settle(world).settledBy, 'stayed');
   assert.deepEqual(world.guest.copies, { source: 'running', destination: 'absent' });
 });
+
+test('pages that came from storage do not count in the rate that predicts the downtime', () => {
+  const MIB = 2 ** 20;
+  /** The first round takes a second for 100 MiB. The second is too short to measure, and leaves 10. */
+  const predictionWith = (referencedBytes: number): string => {
+    const world: MigrationWorld = new MigrationWorld({
+      verify: 'after',
+      pageCount: 64,
+      guestKind: 'qemu',
+      isStarting: true,
+      roundReport: (round) => ({
+        sentPages: round === 1 ? 25_600 : 1,
+        remainingBytes: round <= 2 ? 10 * MIB : 0,
+        elapsedUs: round === 1 ? 1e6 : 1e5,
+        stopped: false,
+      }),
+      tamperInput: (input) =>
+        input.type === 'roundDone' && world.source.round === 0
+          ? { ...input, referencedBytes }
+          : input,
+    });
+    settle(world);
+    world.stepDestination(STARTED);
+    while (world.source.round < 2 && world.advance(0));
+    return world.source.reason;
+  };
+  assert.match(predictionWith(0), /^100 ms of downtime/);
+  assert.match(predictionWith(90 * MIB), /1000 ms of downtime/);
+});

@@ -1,6 +1,6 @@
 /** Computes the progress that users see from a transfer's counters. */
 import type { MigrationPhase } from '../../api.ts';
-import type { RoundReport, TransferProgress } from '../../ports/hypervisor.ts';
+import type { TransferProgress } from '../../ports/hypervisor.ts';
 import type { StorageReads } from '../../ports/transport.ts';
 import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
 import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
@@ -80,17 +80,6 @@ export class CodecGain {
     this.#wireBytes = wireBytes;
     return wire > 0 ? Math.max(1, memory / wire) : 1;
   }
-}
-
-/**
- * The highest rate to expect of the next round, or 0 for any. Only the first round refers to shared
- * storage, so its rate with `referencedBytes` would predict too short a downtime.
- */
-export function rateLimit(limit: number, round: RoundReport, referencedBytes: number): number {
-  if (referencedBytes <= 0) return limit;
-  const sentBytes = round.sentPages * PAGE_BYTES - referencedBytes;
-  const rate = Math.max(PAGE_BYTES, (sentBytes / round.elapsedUs) * 1e6);
-  return limit === 0 ? rate : Math.min(limit, rate);
 }
 
 const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {

@@ -2,9 +2,10 @@
  * Collects the source's measurements of a migration, and builds the status and receipt for users.
  */
 import type { HoldStatus, MigrationReceipt, MovedDisk } from '../../api.ts';
-import type { OutgoingMigration, RoundReport, TransferProgress } from '../../ports/hypervisor.ts';
+import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
+import type { RoundRates } from '../../protocols/migration/source/types.ts';
 import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
@@ -18,7 +19,6 @@ import {
   GoodputMeter,
   NO_TRANSFER,
   publicPhase,
-  rateLimit,
   type Transferred,
 } from './progress.ts';
 import type { SessionStatus } from './shell.ts';
@@ -79,21 +79,15 @@ export class SourceReport {
    * The rates from which the state machine decides whether the migration converges, after each
    * round.
    */
-  afterRound(
-    nowUs: number,
-    round: RoundReport | null,
-  ): { dirtyBytesPerSec: number; maxBytesPerSec: number } {
+  afterRound(nowUs: number): RoundRates {
     this.sample(nowUs);
     // The bandwidth limit counts bytes on the wire. Multiplying it by the compression ratio
     // converts it to bytes of guest memory.
-    const limit = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
-    const { dirtyBytesPerSec, referencedBytes = 0 } = this.#transfer;
-    const referenced = referencedBytes - this.#referencedBefore;
-    this.#referencedBefore = referencedBytes;
-    return {
-      dirtyBytesPerSec,
-      maxBytesPerSec: round ? rateLimit(limit, round, referenced) : limit,
-    };
+    const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
+    const { dirtyBytesPerSec, referencedBytes: total = 0 } = this.#transfer;
+    const referencedBytes = Math.max(0, total - this.#referencedBefore);
+    this.#referencedBefore = total;
+    return { dirtyBytesPerSec, maxBytesPerSec, referencedBytes };
   }
 
   receipt(

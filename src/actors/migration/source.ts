@@ -119,9 +119,8 @@ export class SourceSession {
       case 'outgoing':
         return this.#opened(message.outcome, context);
       case 'measured': {
-        const { outcome } = message;
-        const rates = this.#report.afterRound(context.nowUs(), outcome.ok ? outcome.value : null);
-        return this.#step({ type: 'roundDone', outcome, ...rates }, context);
+        const rates = this.#report.afterRound(context.nowUs());
+        return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
       }
       case 'cancel':
         return this.#cancel(message, context);
@@ -359,9 +358,7 @@ export class SourceSession {
     const nowUs = context.nowUs();
     this.#report.sample(nowUs);
     const { migrationId } = this.#options.terms;
-    if (this.#machine.ladderSteps.length > 0) {
-      this.#shell.link?.link.tell({ type: 'release', migrationId });
-    }
+    this.#shell.link?.link.tell({ type: 'release', migrationId });
     const bulk = this.#shell.link?.bulk;
     const receipt =
       result.type === 'moved' ? this.#report.receipt(result.verification, bulk, nowUs) : null;

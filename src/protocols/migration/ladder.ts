@@ -70,7 +70,7 @@ const DOWNTIME_SHARE = 1.1;
 const TELLING_BYTES = 2 ** 20;
 const POSTCOPY = 'post-copy';
 
-type WireRate = Pick<LadderRound, 'sentBytes' | 'elapsedUs'>;
+export type WireRate = Pick<LadderRound, 'sentBytes' | 'elapsedUs'>;
 
 interface Asked {
   readonly help: LadderHelp;

@@ -147,7 +147,7 @@ function noteOutgoing(state: SourceState): void {
 
 export function roundDone(state: SourceState, input: SourceInput & { type: 'roundDone' }): void {
   if (state.phase !== 'precopy') return;
-  const { outcome, dirtyBytesPerSec, maxBytesPerSec } = input;
+  const { outcome, dirtyBytesPerSec, maxBytesPerSec, referencedBytes = 0 } = input;
   state.busy = null;
   if (!outcome.ok) {
     return isOfLink(state, outcome.error) ? undefined : abort(state, outcome.error, true);
@@ -165,18 +165,20 @@ export function roundDone(state: SourceState, input: SourceInput & { type: 'roun
     state.reason = 'the link was down during this round, so its rate is ignored';
     return nextRound(state);
   }
-  if (state.isPeerStarting) return awaitStart(state, outcome.value);
+  // Later rounds do not refer to storage, so those pages would make the link look too fast.
+  const sentBytes = Math.max(0, sentPages * terms.pageBytes - referencedBytes);
+  state.remainingBytes = remainingBytes;
+  if (state.isPeerStarting) return awaitStart(state, { sentBytes, elapsedUs });
   const { hold } = state;
   const measured = {
     round: state.round - (hold?.roundsBefore ?? 0),
-    sentBytes: sentPages * terms.pageBytes,
+    sentBytes,
     elapsedUs,
     remainingBytes,
     dirtyBytesPerSec,
     maxBytesPerSec,
     stopped,
   };
-  state.remainingBytes = remainingBytes;
   if (hold?.isHeld) return heldRoundDone(state, hold, measured);
   follow(state, state.ladder.afterRound(measured));
 }

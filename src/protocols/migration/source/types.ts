@@ -107,6 +107,14 @@ export type PlainOperation =
   | 'postcopy'
   | 'destroySource';
 
+export interface RoundRates {
+  readonly dirtyBytesPerSec: number;
+  /** The link's current limit; 0 is unlimited. */
+  readonly maxBytesPerSec: number;
+  /** The part of the round that the destination read from shared storage. */
+  readonly referencedBytes?: number;
+}
+
 export type SourceInput =
   | CommonInput
   | { readonly type: 'start' }
@@ -115,13 +123,7 @@ export type SourceInput =
       readonly outcome: Outcome<OutgoingMigration | null>;
       readonly handover?: HandoverSteps | undefined;
     }
-  | {
-      readonly type: 'roundDone';
-      readonly outcome: Outcome<RoundReport>;
-      readonly dirtyBytesPerSec: number;
-      /** The link's current limit; 0 is unlimited. */
-      readonly maxBytesPerSec: number;
-    }
+  | ({ readonly type: 'roundDone'; readonly outcome: Outcome<RoundReport> } & RoundRates)
   /**
    * The result of comparing page hashes with the destination: how many of those pages it already
    * has with the same content.
