@@ -87,6 +87,9 @@ export class LinkCodec {
   sessionEnded(): void {
     this.#endProbe();
     this.#network.doubt();
+    // A migration that ends while the link is down cannot call `endForcing`.
+    this.#forcing.clear();
+    this.#apply();
   }
 
   #lookLater(context: LinkContext): void {

@@ -32,6 +32,10 @@ export class BandwidthTable {
     this.apply(peer);
   }
 
+  hasMigrationTo(peer: string): boolean {
+    return [...this.#ofMigration.values()].some((limit) => limit.peer === peer);
+  }
+
   setMigration(migrationId: string, peer: string, bytesPerSec: number): void {
     this.#ofMigration.set(migrationId, { peer, bytesPerSec });
     this.apply(peer);

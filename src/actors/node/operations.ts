@@ -70,8 +70,10 @@ export class Operations {
     const crowded = refusalToHold(agreed.value, to, sessions.heldTransfersTo(to));
     if (crowded !== null) return queue.settle(migrationId, crowded, context);
     const terms = { ...agreed.value, digestKey: newDigestKey(this.#parts.options.random) };
+    // Beside another migration, a probe of the network would measure only its own share.
+    const isAlone = !bandwidth.hasMigrationTo(to);
     bandwidth.setMigration(terms.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
-    links.willSend(to, bytesOf(terms));
+    if (isAlone) links.willSend(to, bytesOf(terms));
     const { reference } = guest;
     const { flags } = this.#parts.options.view;
     const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');

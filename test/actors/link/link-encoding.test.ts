@@ -76,3 +76,11 @@ onWorld('a migration that does not converge keeps its encoding until it ends', (
   assert.deepEqual(after({ type: 'release', migrationId: 'm2' }), forced);
   assert.deepEqual(after({ type: 'release', migrationId: 'm1' }), RAW);
 });
+
+onWorld('forced encoding ends with the connection, whose migration may end unheard', (world) => {
+  const { bulk, after } = linkOf(world, 1180e6);
+  after({ type: 'press', migrationId: 'm1', what: 'compress', done: () => {} });
+  world.crash('b');
+  world.run(SECOND_US);
+  assert.deepEqual(bulk.codecPolicy(), RAW);
+});
