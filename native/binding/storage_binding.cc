@@ -13,8 +13,8 @@
 namespace dwcp {
 namespace {
 
-// The JavaScript class SharedDisks. `new SharedDisks(files, indexBytesMax)` is the source's side,
-// and `new SharedDisks(files, null)` the destination's. Each file is {path, secret}.
+// The JavaScript class SharedDisks. `new SharedDisks(files, {indexBytesMax})` is the source's side,
+// and `new SharedDisks(files, {timeoutMs})` the destination's. Each file is {path, secret}.
 class SharedDisksWrap : public Napi::ObjectWrap<SharedDisksWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -30,11 +30,14 @@ class SharedDisksWrap : public Napi::ObjectWrap<SharedDisksWrap> {
       const auto file = given.Get(i).As<Napi::Object>();
       files.push_back({file.Get("path").As<Napi::String>(), DiskSecretFrom(file.Get("secret"))});
     }
-    if (info[1].IsNull()) {
-      reader_ = std::make_shared<disk::SharedReader>(std::move(files));
+    const auto side = info[1].As<Napi::Object>();
+    const auto number = [&side](const char* key) {
+      return static_cast<uint64_t>(side.Get(key).As<Napi::Number>().Int64Value());
+    };
+    if (side.Has("timeoutMs")) {
+      reader_ = std::make_shared<disk::SharedReader>(std::move(files), number("timeoutMs") * 1000);
     } else {
-      const auto bytes_max = static_cast<uint64_t>(info[1].As<Napi::Number>().Int64Value());
-      index_ = std::make_shared<disk::SharedIndex>(std::move(files), bytes_max);
+      index_ = std::make_shared<disk::SharedIndex>(std::move(files), number("indexBytesMax"));
     }
   }
   ~SharedDisksWrap() override { End(); }

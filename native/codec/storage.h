@@ -11,9 +11,6 @@
 
 namespace dwcp {
 
-// How long a received chunk waits for storage. Its unread pages are then refused, and come in full.
-constexpr uint64_t kStorageTimeoutUs = 250000;
-
 // The sender's index of the disks' pages. It grows while pages are being sent.
 class StorageIndex {
  public:
@@ -42,6 +39,8 @@ class StorageReader {
  public:
   virtual ~StorageReader() = default;
   virtual bool Knows(const ContentHash& name) const = 0;
+  // How long a received chunk waits. Its unread pages are then refused, and come in full.
+  virtual uint64_t timeout_us() const = 0;
   // Begins to read known references. Any thread may call `on_done`, even after the read was
   // destroyed. Returns null while the storage does not answer.
   virtual std::unique_ptr<StorageRead> Read(std::vector<ContentHash> names,

@@ -57,8 +57,8 @@ class SharedReader::Handle final : public StorageRead {
   const std::shared_ptr<Job> job_;
 };
 
-SharedReader::SharedReader(std::vector<SharedFile> files)
-    : files_(std::move(files)), is_usable_(files_.size()) {
+SharedReader::SharedReader(std::vector<SharedFile> files, uint64_t timeout_us)
+    : files_(std::move(files)), timeout_us_(timeout_us), is_usable_(files_.size()) {
   for (const SharedFile& file : files_) contents_.emplace_back(file.secret, uint64_t{0});
 }
 
@@ -120,7 +120,7 @@ std::unique_ptr<StorageRead> SharedReader::Read(std::vector<ContentHash> names,
 bool SharedReader::IsStuck() const {
   const uint64_t now_us = NowUs();
   return std::any_of(reading_since_us_.begin(), reading_since_us_.end(),
-                     [now_us](uint64_t us) { return us != 0 && now_us - us > kStorageTimeoutUs; });
+                     [&](uint64_t us) { return us != 0 && now_us - us > timeout_us_; });
 }
 
 void SharedReader::Dispatch() {

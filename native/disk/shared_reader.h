@@ -16,11 +16,12 @@ namespace dwcp::disk {
 
 class SharedReader final : public StorageReader, public std::enable_shared_from_this<SharedReader> {
  public:
-  explicit SharedReader(std::vector<SharedFile> files);
+  SharedReader(std::vector<SharedFile> files, uint64_t timeout_us);
 
   // Names the files that may be opened. Reads wait for this call, and fail for any other file.
   void Allow(const std::vector<std::string>& paths);
   bool Knows(const ContentHash& name) const override { return FileOf(name) < files_.size(); }
+  uint64_t timeout_us() const override { return timeout_us_; }
   std::unique_ptr<StorageRead> Read(std::vector<ContentHash> names,
                                     std::function<void()> on_done) override;
   // Ends the threads, without waiting for them. They close the files.
@@ -43,6 +44,7 @@ class SharedReader final : public StorageReader, public std::enable_shared_from_
   void Work(size_t thread);
 
   const std::vector<SharedFile> files_;
+  const uint64_t timeout_us_;
   std::deque<DiskContents> contents_;  // by file
   std::mutex mutex_;                   // never held during I/O
   std::condition_variable changed_;

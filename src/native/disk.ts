@@ -42,10 +42,7 @@ export interface DiskAddon {
     next(pages: PageSet, bytesMax: number, done: Answer<number>): void;
     close(): void;
   };
-  readonly SharedDisks: new (
-    files: readonly SharedFile[],
-    indexBytesMax: number | null,
-  ) => SharedDisks;
+  readonly SharedDisks: new (files: readonly SharedFile[], side: SharedDisksSide) => SharedDisks;
   createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
@@ -157,12 +154,12 @@ export interface SharedDisks {
   close(): void;
 }
 
-/** Creates the source's side, or with a limit of null the destination's. Opens no file yet. */
-export function openSharedDisks(
-  files: readonly SharedFile[],
-  indexBytesMax: number | null,
-): SharedDisks {
-  return new addon.SharedDisks(files, indexBytesMax);
+/** The source's side, or the destination's. */
+export type SharedDisksSide = { readonly indexBytesMax: number } | { readonly timeoutMs: number };
+
+/** Opens no file yet. */
+export function openSharedDisks(files: readonly SharedFile[], side: SharedDisksSide): SharedDisks {
+  return new addon.SharedDisks(files, side);
 }
 
 /** Selects the disk pages to read. By default, all pages that are not zero are selected. */

@@ -1,28 +1,33 @@
 /** Implements `SharedStorage` for one link of the native engine. See `native/disk/shared_*.h`. */
 import { randomBytes } from 'node:crypto';
-import { DISK_SECRET_BYTES, type NativeEngine, openSharedDisks } from '../native.ts';
+import {
+  DISK_SECRET_BYTES,
+  type NativeEngine,
+  openSharedDisks,
+  type SharedDisksSide,
+} from '../native.ts';
 import type { DiskSecrets, SharedStorage, TransferName } from '../ports/transport.ts';
 
 export function nativeStorage(engine: NativeEngine, link: number): SharedStorage {
-  const share = (name: TransferName, secrets: DiskSecrets, indexBytesMax: number | null) => {
+  const share = (name: TransferName, secrets: DiskSecrets, side: SharedDisksSide) => {
     const files = Object.entries(secrets).map(([path, hex]) => ({
       path,
       secret: Buffer.from(hex, 'hex'),
     }));
-    const disks = openSharedDisks(files, indexBytesMax);
+    const disks = openSharedDisks(files, side);
     engine.shareStorage(link, name.transferId, name.epoch, disks);
     return disks;
   };
   return {
-    offer(transfer, files) {
+    offer(transfer, files, timeoutMs) {
       const secrets = Object.fromEntries(
         files.map((file) => [file, randomBytes(DISK_SECRET_BYTES).toString('hex')]),
       );
-      const disks = share(transfer, secrets, null);
+      const disks = share(transfer, secrets, { timeoutMs });
       return { secrets, allow: (allowed) => disks.allow(allowed), close: () => disks.close() };
     },
     use(transfer, secrets, indexBytesMax) {
-      const disks = share(transfer, secrets, indexBytesMax);
+      const disks = share(transfer, secrets, { indexBytesMax });
       return () => disks.close();
     },
   };

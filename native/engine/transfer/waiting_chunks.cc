@@ -54,7 +54,7 @@ std::shared_ptr<StorageReader> PageReceiver::Storage() {
 void PageReceiver::BeginReading(StorageReader* storage, std::vector<ContentHash> names,
                                 Arrival* chunk) {
   chunk->read = storage->Read(std::move(names), [bell = bell_] { bell->Ring(); });
-  chunk->deadline_us = Engine::NowUs() + kStorageTimeoutUs;
+  chunk->deadline_us = Engine::NowUs() + storage->timeout_us();
   if (chunk->read == nullptr) LandStored(chunk);
 }
 

@@ -8,8 +8,11 @@ import type { TransferName } from './transfers.ts';
 export type DiskSecrets = Readonly<Record<string, string>>;
 
 export interface SharedStorage {
-  /** At the receiver: draws a key for each file. References to them wait for `allow`. */
-  offer(transfer: TransferName, files: readonly string[]): StorageOffer;
+  /**
+   * At the receiver: draws a key for each file. References to them wait for `allow`. A page that is
+   * not read within `timeoutMs` is asked for in full.
+   */
+  offer(transfer: TransferName, files: readonly string[], timeoutMs: number): StorageOffer;
   /**
    * At the sender, before the first page: lets the first round refer to these files while it pays.
    * They are opened only then, and at most `indexBytesMax` are read. Returns an idempotent function

@@ -8,6 +8,7 @@ const [sourceFile = '', destinationFile = ''] = process.argv
 const [sent] = await sendMemory({
   sourceFile,
   destinationFile,
+  timeoutMs: 250,
   isEnough: ({ wireBytes }, refusedPages) =>
     sourceFile.endsWith('.works') ? refusedPages > 0 : wireBytes > MIB / 2,
 });

@@ -68,7 +68,12 @@ describe('on storage that works', () => {
   ] as const) {
     test(`the destination reads no file that ${what}`, async () => {
       const isEnough = (_: unknown, refusedPages: number): boolean => refusedPages > 0;
-      const [sent] = await sendMemory({ sourceFile: disk('private'), allow, isEnough });
+      const [sent] = await sendMemory({
+        sourceFile: disk('private'),
+        allow,
+        isEnough,
+        timeoutMs: 250,
+      });
       assert.ok(sent.refusedPages > 0);
       assert.equal(sent.referencedBytes, 0);
     });

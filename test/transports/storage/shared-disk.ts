@@ -26,6 +26,8 @@ export interface Trial {
   readonly destinationFile?: string;
   readonly policy?: CodecPolicy;
   readonly indexBytesMax?: number;
+  /** By default long enough for any disk that works. */
+  readonly timeoutMs?: number;
   /** By default the destination's file is allowed from the start. */
   readonly allow?: (offer: StorageOffer, sent: PageSendCounters) => void;
   /** Lifts the bandwidth limit, once the test has seen what it needs the slow link for. */
@@ -48,7 +50,7 @@ export async function sendMemory(trial: Trial): Promise<readonly [Sent, ...Sent[
   writeSync(from.fd, MEMORY, 0, MEMORY.length, 0);
   source.setCodecPolicy(trial.policy ?? { kind: 'fixed', codec: 'lz4', level: 1 });
   source.setMaxBandwidth(SLOW_BYTES_PER_SEC);
-  const offer = target.storage.offer(TRANSFER, [destinationFile]);
+  const offer = target.storage.offer(TRANSFER, [destinationFile], trial.timeoutMs ?? 60_000);
   if (trial.allow === undefined) offer.allow([destinationFile]);
   const secrets = { [sourceFile]: offer.secrets[destinationFile] ?? '' };
   const stop = source.storage.use(TRANSFER, secrets, indexBytesMax);

@@ -10,6 +10,7 @@ import type { DriveDefinition } from '../definition.ts';
 import { secretSchema } from '../disk-terms.ts';
 
 const FILES_MAX = 16;
+const READ_TIMEOUT_MS = 250;
 /**
  * How much the source may read to index the disks. The more a disk exceeds the RAM, the fewer of its
  * blocks are cached there. The largest index takes 128 MiB.
@@ -21,7 +22,9 @@ const NO_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} }
 export function offerDisks(options: IncomingOptions, files: readonly string[]): StorageOffer {
   const { storage } = options.link;
   const offered = usable(files);
-  return storage && offered.length > 0 ? storage.offer(pagesOf(options), offered) : NO_OFFER;
+  return storage && offered.length > 0
+    ? storage.offer(pagesOf(options), offered, READ_TIMEOUT_MS)
+    : NO_OFFER;
 }
 
 /**
