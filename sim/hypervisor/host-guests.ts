@@ -117,6 +117,11 @@ export class HostGuests {
     });
   }
 
+  killIfAlive(reference: GuestReference, done: Completion<void>): void {
+    this.find(reference)?.kill();
+    this.answer(done, () => succeeded(undefined));
+  }
+
   /** Answers a request of the current agent. An agent that has ended gets no answer. */
   answer<T>(
     done: Completion<T>,

@@ -32,6 +32,10 @@ export class MemoryHypervisorModel implements Hypervisor {
     });
   }
 
+  kill(reference: GuestReference, done: Completion<void>): void {
+    this.#guests.killIfAlive(reference, done);
+  }
+
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     const { description, epoch } = options;
     const { name: vm, memoryBytes } = description;

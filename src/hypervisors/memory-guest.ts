@@ -116,6 +116,10 @@ class MemoryHypervisor implements Hypervisor {
     else openGuest(reference, () => false, answer);
   }
 
+  kill(reference: GuestReference, done: Completion<void>): void {
+    kill(reference, done);
+  }
+
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     const refusal = preflight(options.description);
     if (refusal !== null) {

@@ -49,6 +49,7 @@ export function requiringMounts(hypervisor: Hypervisor, dataDir: string): Hyperv
   return {
     kind: hypervisor.kind,
     adopt: (reference, done) => hypervisor.adopt(reference, done),
+    kill: (reference, done) => hypervisor.kill(reference, done),
     protect: (reference) => {
       hypervisor.protect?.(reference);
       // A full disk must not stop the VM. The next agent or VM tries again.

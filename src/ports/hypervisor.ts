@@ -44,6 +44,8 @@ export interface Hypervisor {
    * kernel knows its process to be gone. After any error, the process may be alive.
    */
   adopt(reference: GuestReference, done: Completion<Guest | null>): void;
+  /** Kills a process that `adopt` cannot take over. Done when it has exited. */
+  kill(reference: GuestReference, done: Completion<void>): void;
   /**
    * Creates the destination VM for one migration attempt. Fails with a preflight error when this
    * host cannot accept the VM.

@@ -52,6 +52,10 @@ class SimLauncher implements QemuLauncher {
     guests.adopt(reference, done, (qemu) => succeeded(simQemuGuest(guests, qemu as SimQemu)));
   }
 
+  kill(reference: GuestReference, done: Completion<void>): void {
+    this.#guests.killIfAlive(reference, done);
+  }
+
   reserve(options: IncomingOptions): DestinationSlot {
     return new SimSlot(this.#guests, options);
   }

@@ -26,6 +26,7 @@ import type {
 } from './messages.ts';
 import type { SessionTable } from './migrations/sessions.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
+import { killSilent } from './search.ts';
 import { unloggedKey } from './upgrade.ts';
 
 /** The delay before a command that the replicated log refused is proposed again. */
@@ -226,26 +227,35 @@ export class NodeOwnership {
    * copy, and a VM not yet registered in the log, which cannot have been started elsewhere.
    */
   removed(kept: readonly string[], done: () => void, context: NodeContext): void {
-    const { id, view } = this.#options;
+    const { id, view, recovery, hypervisors } = this.#options;
+    const isDoomed = (name: string): boolean => !kept.includes(name) && !this.#unlogged.has(name);
     const names = [...view.guests.values()]
       .filter(({ state }) => state !== 'fenced' && state !== 'outcomeUnknown')
       .map(({ name }) => name)
-      .filter((name) => !kept.includes(name))
-      .filter((name) => !this.#unlogged.has(name) && this.#guests.get(name) !== undefined);
-    let left = names.length;
+      .filter((name) => isDoomed(name) && this.#guests.get(name) !== undefined);
+    // These have not answered since the agent started, and it may exit before they do.
+    const silent = recovery.silent
+      .filter((guest) => guest.type === 'arrival' || guest.fence === null)
+      .map(({ reference }) => reference)
+      .filter(({ name }) => isDoomed(name) && view.silent.has(name));
+    let left = names.length + silent.length;
     if (left === 0) return context.effect(done);
+    const ended = (): void => {
+      left -= 1;
+      if (left === 0) done();
+    };
     for (const name of names) {
-      const what = `"${id}" was declared powered off and removed from the cluster, so its process of "${name}" is killed to keep the VM from running twice`;
-      reportFault(
-        this.#options,
-        new DwcpError('ERR_DWCP_NOT_OWNER', what, {
-          hint: 'See which host owns the VM now by running "dwcp status" on a host of the cluster.',
+      reportFault(this.#options, killedByRemoval(id, name));
+      this.#guests.disown(name, context, ended);
+    }
+    for (const reference of silent) {
+      reportFault(this.#options, killedByRemoval(id, reference.name));
+      context.effect(() =>
+        killSilent(hypervisors, reference, (killed) => {
+          if (!killed.ok) reportFault(this.#options, killed.error);
+          ended();
         }),
       );
-      this.#guests.disown(name, context, () => {
-        left -= 1;
-        if (left === 0) done();
-      });
     }
   }
 
@@ -331,4 +341,11 @@ function superseded(name: string, vm: VmOwnership | null): DwcpError {
       hint: 'An operator or automatic failover gave the VM to another host. See who owns it with: dwcp status',
     },
   );
+}
+
+function killedByRemoval(host: string, vm: string): DwcpError {
+  const what = `"${host}" was declared powered off and removed from the cluster, so its process of "${vm}" is killed to keep the VM from running twice`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: 'See which host owns the VM now by running "dwcp status" on a host of the cluster.',
+  });
 }

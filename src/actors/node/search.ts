@@ -81,17 +81,25 @@ export function findGuest(
   done: Completion<Found>,
 ): void {
   const hypervisor = hypervisors.get(reference.kind);
-  if (hypervisor === undefined) {
-    const what = `cannot recover "${reference.name}": this host does not support VMs of kind ${reference.kind}`;
-    return done(
-      failed(
-        new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-          hint: 'Start the agent with the release and configuration that started this VM.',
-        }),
-      ),
-    );
-  }
+  if (hypervisor === undefined) return done(failed(unsupported(reference)));
   hypervisor.adopt(reference, done);
+}
+
+export function killSilent(
+  hypervisors: Hypervisors,
+  reference: GuestReference,
+  done: Completion<void>,
+): void {
+  const hypervisor = hypervisors.get(reference.kind);
+  if (hypervisor === undefined) return done(failed(unsupported(reference)));
+  hypervisor.kill(reference, done);
+}
+
+function unsupported({ name, kind }: GuestReference): DwcpError {
+  const what = `cannot recover "${name}": this host does not support VMs of kind ${kind}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Start the agent with the release and configuration that started this VM.',
+  });
 }
 
 /**

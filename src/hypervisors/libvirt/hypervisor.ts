@@ -71,6 +71,10 @@ export class LibvirtHypervisor implements Hypervisor {
     this.#host.later(() => done(succeeded(new DomainGuest(domain))));
   }
 
+  kill(reference: GuestReference, done: Completion<void>): void {
+    this.#host.process(reference).kill(done);
+  }
+
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     runSteps(this.#host.clock, this.#prepare(options), done);
   }

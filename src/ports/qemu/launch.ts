@@ -17,6 +17,7 @@ export interface QemuLauncher {
    * `Hypervisor.adopt` does.
    */
   attach(reference: GuestReference, done: Completion<Guest | null>): void;
+  kill(reference: GuestReference, done: Completion<void>): void;
   /**
    * Validates the incoming VM's launch data, and reserves RAM and a run directory for it. If the
    * QEMU of an earlier attempt (`options.former`) is still alive, its RAM is reused. Throws a

@@ -60,6 +60,12 @@ export class SimulatedHypervisor implements Hypervisor {
     this.#answer(done, null);
   }
 
+  kill(reference: GuestReference, done: Completion<void>): void {
+    const copy = this.copies.get(reference.socketPath);
+    if (copy !== undefined) copy.state = 'killed';
+    this.#answer(done, undefined);
+  }
+
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     const { description, migrationId } = options;
     const copy = this.#make(description, `/run/${description.name}-${migrationId}`, 'paused');

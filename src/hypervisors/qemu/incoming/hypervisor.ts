@@ -53,6 +53,10 @@ export class QemuHypervisor implements Hypervisor {
     this.#parts.launcher.attach(reference, done);
   }
 
+  kill(reference: GuestReference, done: Completion<void>): void {
+    this.#parts.launcher.kill(reference, done);
+  }
+
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     const { compareFiles } = this.#parts;
     if (compareFiles === undefined) return this.#prepare(options, done);

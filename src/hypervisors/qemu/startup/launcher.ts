@@ -10,7 +10,7 @@ import type { Completion } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { lacksMemory } from '../../free-memory.ts';
-import { isAlive } from '../../process-fence.ts';
+import { isAlive, kill } from '../../process-fence.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { readDestinationTerms } from '../launch/destination-terms.ts';
@@ -52,6 +52,10 @@ export class RealLauncher implements QemuLauncher {
         directUnderKvm,
       });
     }, done);
+  }
+
+  kill(reference: GuestReference, done: Completion<void>): void {
+    kill(reference, done);
   }
 
   reserve(options: IncomingOptions): DestinationSlot {
