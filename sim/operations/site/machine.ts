@@ -119,6 +119,10 @@ export class Machine {
     };
   }
 
+  get isLocked(): boolean {
+    return this.#locks > 0;
+  }
+
   /** Cuts the current outage short. */
   hurry(): void {
     this.#backAtUs = 0;

@@ -95,9 +95,11 @@ function* strike(op: Operator, lost: readonly SimHost[]): Script {
     source !== undefined && op.migrations(source).some((each) => each.phase === phase);
   for (let looks = 0; looks < 1_000 && isMigrating && !isDue(); looks += 1) yield* op.sleep(0.002);
   yield* op.sleep(0, op.pick([0.005, 0.05]));
+  // An operator keeps a host off until a claim ends, and a claim on a hung host would never end.
+  const isFencing = site.machines.some(({ isLocked }) => isLocked);
   for (const host of lost) {
     const machine = site.machine(host);
-    if (op.chance(70) || !machine.isPowered) machine.powerOff(0, op.chance(50));
+    if (op.chance(70) || !machine.isPowered || isFencing) machine.powerOff(0, op.chance(50));
     else {
       machine.hang(0);
       machine.setIsolated(true);
