@@ -211,6 +211,7 @@ test('a running domain with a damaged status file is not taken for stopped', asy
   assert.deepEqual(await activeDomains(socket, []), []);
   const qemu = spawn('sleep', ['600'], { argv0: 'guest=web,' });
   t.after(() => qemu.kill());
+  await until(() => commandLine(qemu.pid ?? 0)[0] === 'guest=web,', 'the process has its name');
   writeFileSync(join(directory, 'web.pid'), `${qemu.pid}`);
   await assert.rejects(activeDomains(socket, []), /cannot read .*web\.xml/);
 });

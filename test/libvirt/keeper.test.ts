@@ -13,6 +13,7 @@ import {
 import { kill } from '../../src/hypervisors/process-fence.ts';
 import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 
 test("an agent finds its keepers of a domain, and neither another domain's nor another agent's", async (t) => {
   const ours = mkdtempSync(join(tmpdir(), 'dwcp-keeper-'));
@@ -31,6 +32,8 @@ test("an agent finds its keepers of a domain, and neither another domain's nor a
   const labels = [keeperLabel(ours, 'db'), keeperLabel(ours, 'db 2'), keeperLabel(theirs, 'db')];
   for (const label of labels)
     keepers.push(await promised<ProcessId>((done) => startKeeper(socket, label, done)));
+  // A process shows its name and environment only a moment after `spawn` has returned.
+  await until(() => labels.every((label) => findKeepers(label).length > 0), 'the keepers run');
   assert.deepEqual(
     labels.map(findKeepers),
     keepers.map((keeper) => [keeper]),

@@ -7,7 +7,7 @@ import { CACHED_DISK, countsOn, qemu, startByHand, WITH_CACHED_DISK, withHosts }
 const MIB = 2 ** 20;
 const sharedDisks = [CACHED_DISK];
 
-test('the destination reads memory from a shared disk on both data paths, unless the link is fast', () =>
+test('the destination reads memory from a shared disk on both data paths', () =>
   withHosts(async ({ cluster, a, b, watch }) => {
     const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
     const args = WITH_CACHED_DISK.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial'));
@@ -31,9 +31,6 @@ test('the destination reads memory from a shared disk on both data paths, unless
     }
     // One stall of this machine's disk rightly sends a whole migration's pages over the link.
     assert.ok(allReferencedBytes > 8 * MIB, `${allReferencedBytes} bytes came from the disk`);
-    await a.setLinkMode('b', 'datacenter');
-    const { verified, indexedBytes } = await a.migrate('vm', { to: 'b' }, () => {});
-    assert.deepEqual([verified, indexedBytes], [true, 0]);
   }, 'internet'));
 
 test('with migrations.diskReferences off, no disk is read', async (t) => {

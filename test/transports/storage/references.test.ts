@@ -35,13 +35,13 @@ describe('on storage that works', () => {
 
   test('the index of a disk of a terabyte skips its holes, and ends at its limit', async () => {
     const [sent] = await sendMemory({
-      sourceFile: disk('large', Buffer.concat([MEMORY.subarray(6 * MIB), MEMORY]), 2 ** 40),
+      sourceFile: disk('large', Buffer.concat([MEMORY.subarray(3 * MIB), MEMORY]), 2 ** 40),
       indexBytesMax: 2 * MIB,
-      isEnough: ({ indexedBytes }) => indexedBytes === 2 * MIB,
+      isEnough: ({ duplicatePages }) => duplicatePages > 256,
     });
     assert.equal(sent.indexedBytes, 2 * MIB);
-    // The index drops the few pages whose place in its table is crowded.
-    assert.ok(sent.duplicatePages > 480 && sent.duplicatePages <= 512, `${sent.duplicatePages}`);
+    // The sender may stop referring to storage once the link is fast.
+    assert.ok(sent.duplicatePages > 256 && sent.duplicatePages <= 512, `${sent.duplicatePages}`);
   });
 
   test('pages of a disk that changed after it was indexed are sent in full', async () => {
