@@ -60,7 +60,9 @@ function lieAbout({ agents }: Site, plan: Plan, { host, status }: Place): string
   const { runner } = agents.log.vm(name);
   if (now?.pid !== pid || now.epoch !== epoch || runner?.host !== host.name) return null;
   const move = plan.moves.find(({ vm }) => vm === name);
-  if (move?.state === 'moved') return `calls ${name} moved, which still runs on ${host.name}`;
+  // A host that returns late may list a VM that was claimed, which the plan then finds at its new host.
+  if (move?.state === 'moved' && move.to !== host.name)
+    return `calls ${name} moved, which still runs on ${host.name}`;
   const isNamed = move !== undefined || plan.stays.some(({ vm }) => vm === name);
   const isEvacuated = plan.goal.type === 'evacuate' && plan.goal.subject === host.name;
   return isEvacuated && !isNamed ? `says nothing of ${name}, which it leaves behind` : null;
