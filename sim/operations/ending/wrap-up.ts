@@ -58,6 +58,9 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     90,
     holds(op, () => unanswered.find()),
   );
+  // A command from the time of the faults may have removed a host only now.
+  if (op.agents.some((at) => op.members(at).length < site.world.hosts.length))
+    yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));
   for (const vm of site.unrecordedDisks) {
     yield* defineAgain(op, vm);
