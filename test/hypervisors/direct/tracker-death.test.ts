@@ -34,14 +34,20 @@ for (const victim of ['process', 'process group']) {
     const mask = statusOf(pid, 'SigBlk');
     for (let kills = 0; kills < KILLS; kills++) {
       const args = ['--input-type=module', '-e', AGENT, String(pid), String(files[0]?.address)];
-      const agent = spawn(process.execPath, args, { detached: true, stdio: 'inherit' });
+      const agent = spawn(process.execPath, args, {
+        detached: true,
+        stdio: ['ignore', 'pipe', 'inherit'],
+      });
       t.after(() => agent.kill('SIGKILL'));
       assert.ok(agent.pid !== undefined);
       // The signal mask is changed exactly while system calls are being injected.
       spinUntil('an injected call', () => statusOf(pid, 'SigBlk') !== mask);
       process.kill(victim === 'process' ? agent.pid : -agent.pid, 'SIGKILL');
-      await once(agent, 'exit');
-      spinUntil('the end of the tracing', () => statusOf(pid, 'TracerPid') === '0');
+      // The agent may have started the next tracer, which has yet to attach. Each tracer inherits
+      // the pipe, so it closes when the last has ended.
+      agent.stdout.resume();
+      await once(agent, 'close');
+      assert.equal(statusOf(pid, 'TracerPid'), '0');
       await holder.do('write', 0, 1);
       assert.equal(statusOf(pid, 'SigBlk'), mask);
       assert.ok(!descriptorLinks(pid).some((link) => link.includes('userfaultfd')));
