@@ -50,13 +50,15 @@ std::shared_ptr<ContentStore> ContentCacheWrap::store() const {
 Napi::Value ContentCacheWrap::Keep(const Napi::CallbackInfo& info) {
   std::shared_ptr<Region> region;
   try {
-    region = RegionWrap::From(info[0]).region();
+    region = RegionWrap::From(info[0]).pages();
   } catch (const Napi::Error&) {
-    // region() throws if the region is already closed. Its pages cannot be cached then, so report
+    // pages() throws if the region is already closed. Its pages cannot be cached then, so report
     // false to JavaScript.
     return Napi::Boolean::New(info.Env(), false);
   }
-  const bool kept = filler_ != nullptr && filler_->Keep(std::move(region));
+  // A queue holds no page that has been sent.
+  const bool kept =
+      filler_ != nullptr && region->queue() == nullptr && filler_->Keep(std::move(region));
   return Napi::Boolean::New(info.Env(), kept);
 }
 

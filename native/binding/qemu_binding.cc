@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <memory>
 
+#include "binding/memory/region_wrap.h"
+#include "binding/native_error.h"
 #include "binding/qemu_relay_wrap.h"
 #include "qemu/multifd_parser.h"
 #include "qemu/stream_parser.h"
@@ -71,10 +73,23 @@ Napi::Value RoundTrip(const Napi::CallbackInfo& info) {
   return out;
 }
 
+// openProcessRam(pid, address, sizeBytes)
+Napi::Value OpenProcessRam(const Napi::CallbackInfo& info) {
+  bool is_lossless = false;
+  const uint64_t address = info[1].As<Napi::BigInt>().Uint64Value(&is_lossless);
+  const auto size_bytes = static_cast<uint64_t>(info[2].As<Napi::Number>().Int64Value());
+  const std::vector<qemu::MappedBlock> blocks{{address, size_bytes / kPageBytes, false}};
+  auto ram = std::make_shared<qemu::ProcessRam>(info[0].As<Napi::Number>().Int32Value(), blocks);
+  return WithNativeErrors(info.Env(), [&] {
+    return RegionWrap::New(info.Env(), Region::Of(std::move(ram), size_bytes));
+  });
+}
+
 }  // namespace
 
 void RegisterQemu(Napi::Env env, Napi::Object exports) {
   exports.Set("qemuRoundTrip", Napi::Function::New<RoundTrip>(env));
+  exports.Set("openProcessRam", Napi::Function::New<OpenProcessRam>(env));
   exports.Set("QemuSource", QemuSourceWrap::Define(env));
   exports.Set("DeviceGate", DeviceGateWrap::Define(env));
   exports.Set("QemuTarget", QemuTargetWrap::Define(env));

@@ -4,7 +4,6 @@
 #include <vector>
 
 #include "binding/memory/digest_key.h"
-#include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
 
@@ -46,10 +45,6 @@ void StopWithEnvironment(Napi::Env env, const std::shared_ptr<T>& relay) {
   });
 }
 
-void Set(Napi::Object object, const char* name, uint64_t value) {
-  object.Set(name, Napi::Number::New(object.Env(), static_cast<double>(value)));
-}
-
 // Reads the arguments (pid, address, ramPages), from `first` on.
 qemu::RamPlace RamPlaceOf(const Napi::CallbackInfo& info, size_t first) {
   bool is_lossless = false;
@@ -62,27 +57,26 @@ qemu::RamPlace RamPlaceOf(const Napi::CallbackInfo& info, size_t first) {
 
 Napi::Function QemuSourceWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuSource",
-                     {InstanceMethod<&QemuSourceWrap::TakeDirty>("takeDirty"),
+                     {InstanceMethod<&QemuSourceWrap::Pages>("pages"),
                       InstanceMethod<&QemuSourceWrap::SetReading>("setReading"),
-                      InstanceMethod<&QemuSourceWrap::EndRound>("endRound"),
-                      InstanceMethod<&QemuSourceWrap::Release>("release"),
-                      InstanceMethod<&QemuSourceWrap::Counters>("counters"),
+                      InstanceMethod<&QemuSourceWrap::AwaitCarried>("awaitCarried"),
                       InstanceMethod<&QemuSourceWrap::Close>("close")});
 }
 
 QemuSourceWrap::QemuSourceWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
-  const auto shadow = RegionWrap::From(info[1]).region();
-  const std::string listen_path = info[2].As<Napi::String>();
-  const std::string control_path = info[3].As<Napi::String>();
-  const auto backlog_bytes = static_cast<uint64_t>(info[4].As<Napi::Number>().Int64Value());
+  const std::string listen_path = info[1].As<Napi::String>();
+  const std::string control_path = info[2].As<Napi::String>();
+  qemu::BlockChoice choice{static_cast<uint64_t>(info[3].As<Napi::Number>().Int64Value()), {}};
+  const auto first = info[4].As<Napi::Array>();
+  for (uint32_t i = 0; i < first.Length(); i++) choice.first.push_back(first.Get(i).ToString());
   notify_ =
       Napi::ThreadSafeFunction::New(info.Env(), info[0].As<Napi::Function>(), "dwcp qemu", 0, 1);
   notify_.Unref(info.Env());
   auto slot = std::make_shared<std::weak_ptr<qemu::Source>>();
   closed_ = true;
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    source_ = std::make_shared<qemu::Source>(NotifyThrough<qemu::Source>(notify_, slot), shadow,
-                                             listen_path, control_path, backlog_bytes);
+    source_ = std::make_shared<qemu::Source>(NotifyThrough<qemu::Source>(notify_, slot),
+                                             listen_path, control_path, choice);
     return info.Env().Undefined();
   });
   closed_ = false;
@@ -102,66 +96,43 @@ void QemuSourceWrap::Stop() {
 
 void QemuSourceWrap::Close(const Napi::CallbackInfo&) { Stop(); }
 
-Napi::Value QemuSourceWrap::TakeDirty(const Napi::CallbackInfo& info) {
-  PageSet& pages = PageSetWrap::From(info[0]).set();
-  if (closed_) return Napi::Number::New(info.Env(), 0);
-  if (pages.page_count() != source_->page_count()) {
-    throw Napi::RangeError::New(info.Env(), "the page set and the region differ in size");
-  }
-  return Napi::Number::New(info.Env(), static_cast<double>(source_->TakeDirty(&pages)));
+Napi::Value QemuSourceWrap::Pages(const Napi::CallbackInfo& info) {
+  const std::shared_ptr<PageQueue> queue = closed_ ? nullptr : source_->pages();
+  if (queue == nullptr) return info.Env().Null();
+  return RegionWrap::New(info.Env(), Region::Of(queue, queue->page_count() * kPageBytes));
 }
 
 void QemuSourceWrap::SetReading(const Napi::CallbackInfo& info) {
   if (!closed_) source_->SetReading(info[0].As<Napi::Boolean>());
 }
 
-void QemuSourceWrap::EndRound(const Napi::CallbackInfo&) {
-  if (!closed_) source_->EndRound();
-}
-
-// JavaScript method release(lastSequence): sends the VM's device state, which was held back until
-// the last memory page was on its way. `lastSequence` numbers the last chunk of pages.
-void QemuSourceWrap::Release(const Napi::CallbackInfo& info) {
-  if (!closed_) source_->Release(static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value()));
-}
-
-Napi::Value QemuSourceWrap::Counters(const Napi::CallbackInfo& info) {
-  if (closed_) return info.Env().Null();
-  const qemu::SourceCounters counters = source_->counters();
-  Napi::Object out = Napi::Object::New(info.Env());
-  Set(out, "pages", counters.pages);
-  Set(out, "zeroPages", counters.zero_pages);
-  Set(out, "stillZeroPages", counters.still_zero_pages);
-  Set(out, "dirtyPages", counters.dirty_pages);
-  Set(out, "shadowPages", counters.shadow_pages);
-  return out;
+void QemuSourceWrap::AwaitCarried(const Napi::CallbackInfo&) {
+  if (!closed_) source_->AwaitCarried();
 }
 
 Napi::Function QemuTargetWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuTarget",
-                     {InstanceMethod<&QemuTargetWrap::Feed>("feed"),
+                     {InstanceMethod<&QemuTargetWrap::Ram>("ram"),
+                      InstanceMethod<&QemuTargetWrap::LastSequence>("lastSequence"),
+                      InstanceMethod<&QemuTargetWrap::Finish>("finish"),
                       InstanceMethod<&QemuTargetWrap::Replace>("replace"),
                       InstanceMethod<&QemuTargetWrap::TakeConnection>("takeConnection"),
-                      InstanceMethod<&QemuTargetWrap::AllowPlacing>("allowPlacing"),
-                      InstanceMethod<&QemuTargetWrap::Counters>("counters"),
                       InstanceMethod<&QemuTargetWrap::Fed>("fed"),
                       InstanceMethod<&QemuTargetWrap::Close>("close")});
 }
 
 QemuTargetWrap::QemuTargetWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
-  const auto staging = RegionWrap::From(info[1]).region();
-  const PageDigester digester = DigesterOf(info[4]);
-  const auto ram_pages = static_cast<uint64_t>(info[5].As<Napi::Number>().Int64Value());
-  const std::string listen_path = info[2].As<Napi::String>();
-  const std::string qemu_path = info[3].As<Napi::String>();
+  const qemu::TargetOptions options{info[1].As<Napi::String>(), info[2].As<Napi::String>(),
+                                    info[3].As<Napi::Number>().Int32Value(),
+                                    static_cast<uint64_t>(info[4].As<Napi::Number>().Int64Value()),
+                                    DigesterOf(info[5])};
   notify_ =
       Napi::ThreadSafeFunction::New(info.Env(), info[0].As<Napi::Function>(), "dwcp qemu", 0, 1);
   notify_.Unref(info.Env());
   auto slot = std::make_shared<std::weak_ptr<qemu::Target>>();
   closed_ = true;
   WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    target_ = std::make_shared<qemu::Target>(NotifyThrough<qemu::Target>(notify_, slot), staging,
-                                             listen_path, qemu_path, digester, ram_pages);
+    target_ = std::make_shared<qemu::Target>(NotifyThrough<qemu::Target>(notify_, slot), options);
     return info.Env().Undefined();
   });
   closed_ = false;
@@ -181,31 +152,42 @@ void QemuTargetWrap::Stop() {
 
 void QemuTargetWrap::Close(const Napi::CallbackInfo&) { Stop(); }
 
-// JavaScript method feed(pages, zeros, last): queues a set of data pages and a set of zero pages
-// for the destination QEMU. If `last` is true, the device state follows them.
-void QemuTargetWrap::Feed(const Napi::CallbackInfo& info) {
-  if (closed_) return;
-  const PageSet& pages = PageSetWrap::From(info[0]).set();
-  const PageSet& zeros = PageSetWrap::From(info[1]).set();
-  if (info[2].As<Napi::Boolean>()) return target_->Finish(pages, zeros);
-  target_->Feed(pages, zeros);
+Napi::Value QemuTargetWrap::Ram(const Napi::CallbackInfo& info) {
+  const qemu::TargetState state = closed_ ? qemu::TargetState{} : target_->state();
+  if (state.ram == nullptr) return info.Env().Null();
+  Napi::Array block_bytes = Napi::Array::New(info.Env(), state.blocks.size());
+  for (uint32_t i = 0; i < state.blocks.size(); i++) {
+    block_bytes.Set(i, static_cast<double>(state.blocks[i].bytes));
+  }
+  Napi::Object out = Napi::Object::New(info.Env());
+  out.Set("region", RegionWrap::New(info.Env(), Region::Of(state.ram, state.ram->size_bytes())));
+  out.Set("blockBytes", block_bytes);
+  return out;
 }
 
-// fed(ramPages): returns the digests of the pages given to QEMU, or null if the relay is closed or
-// has no digests.
+Napi::Value QemuTargetWrap::LastSequence(const Napi::CallbackInfo& info) {
+  const uint64_t sequence = closed_ ? 0 : target_->state().last_sequence;
+  return Napi::Number::New(info.Env(), static_cast<double>(sequence));
+}
+
+void QemuTargetWrap::Finish(const Napi::CallbackInfo&) {
+  if (!closed_) target_->Finish();
+}
+
 Napi::Value QemuTargetWrap::Fed(const Napi::CallbackInfo& info) {
-  const auto ram_pages = static_cast<uint64_t>(info[0].As<Napi::Number>().Int64Value());
-  if (closed_ || ram_pages > target_->fed().page_count()) return info.Env().Null();
-  auto out = Napi::Buffer<PageDigest>::New(info.Env(), ram_pages);
-  return target_->fed().CopyRam(ram_pages, out.Data()) ? out : info.Env().Null();
+  const PageDigests* digests = closed_ ? nullptr : target_->fed().digests();
+  if (digests == nullptr) return info.Env().Null();
+  auto out = Napi::Buffer<PageDigest>::New(info.Env(), digests->size());
+  digests->Copy(0, digests->size(), out.Data());
+  return out;
 }
 
-void QemuTargetWrap::Replace(const Napi::CallbackInfo& info) {
-  if (closed_) return;
+// replace(qemuPath, pid)
+Napi::Value QemuTargetWrap::Replace(const Napi::CallbackInfo& info) {
   const std::string qemu_path = info[0].As<Napi::String>();
-  WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    target_->Replace(qemu_path);
-    return info.Env().Undefined();
+  const pid_t pid = info[1].As<Napi::Number>().Int32Value();
+  return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
+    return Napi::Boolean::New(info.Env(), !closed_ && target_->Replace(qemu_path, pid));
   });
 }
 
@@ -217,24 +199,6 @@ void QemuTargetWrap::TakeConnection(const Napi::CallbackInfo& info) {
     target_->TakeConnection(info[0].As<Napi::Number>().Int32Value(), ram);
     return info.Env().Undefined();
   });
-}
-
-void QemuTargetWrap::AllowPlacing(const Napi::CallbackInfo& info) {
-  if (!closed_) target_->AllowPlacing(RamPlaceOf(info, 0));
-}
-
-Napi::Value QemuTargetWrap::Counters(const Napi::CallbackInfo& info) {
-  if (closed_) return info.Env().Null();
-  const qemu::TargetCounters counters = target_->counters();
-  Napi::Object out = Napi::Object::New(info.Env());
-  Set(out, "pages", counters.pages);
-  Set(out, "fedPages", counters.fed_pages);
-  Set(out, "fedZeroPages", counters.fed_zero_pages);
-  Set(out, "queuedPages", counters.queued_pages);
-  Set(out, "queuedZeroPages", counters.queued_zero_pages);
-  Set(out, "lastSequence", counters.last_sequence);
-  Set(out, "busyUs", counters.busy_us);
-  return out;
 }
 
 Napi::Function DeviceGateWrap::Define(Napi::Env env) {

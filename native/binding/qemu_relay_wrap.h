@@ -11,8 +11,7 @@
 
 namespace dwcp {
 
-// The JavaScript class QemuSource(onEvents, shadow, listenPath, controlPath, backlogBytes). It
-// reads the source QEMU's migration stream and copies the pages into the region `shadow`.
+// The JavaScript class QemuSource(onEvents, listenPath, controlPath, blockBytesMin, firstBlocks).
 class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
@@ -20,11 +19,9 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   ~QemuSourceWrap() override;
 
  private:
-  Napi::Value TakeDirty(const Napi::CallbackInfo& info);
+  Napi::Value Pages(const Napi::CallbackInfo& info);
   void SetReading(const Napi::CallbackInfo& info);
-  void EndRound(const Napi::CallbackInfo& info);
-  void Release(const Napi::CallbackInfo& info);
-  Napi::Value Counters(const Napi::CallbackInfo& info);
+  void AwaitCarried(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
   void Stop();
 
@@ -33,8 +30,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
   bool closed_ = false;
 };
 
-// The JavaScript class QemuTarget(onEvents, staging, listenPath, qemuPath, digestKey, ramPages). It
-// writes a migration stream for the destination QEMU from the pages in the region `staging`.
+// The JavaScript class QemuTarget(onEvents, listenPath, qemuPath, pid, ramPages, digestKey).
 class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
@@ -42,12 +38,12 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
   ~QemuTargetWrap() override;
 
  private:
-  void Feed(const Napi::CallbackInfo& info);
+  Napi::Value Ram(const Napi::CallbackInfo& info);
+  Napi::Value LastSequence(const Napi::CallbackInfo& info);
+  void Finish(const Napi::CallbackInfo& info);
   Napi::Value Fed(const Napi::CallbackInfo& info);
-  void Replace(const Napi::CallbackInfo& info);
+  Napi::Value Replace(const Napi::CallbackInfo& info);
   void TakeConnection(const Napi::CallbackInfo& info);
-  void AllowPlacing(const Napi::CallbackInfo& info);
-  Napi::Value Counters(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
   void Stop();
 

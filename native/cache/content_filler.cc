@@ -71,12 +71,14 @@ void ContentFiller::Run() {
 }
 
 // The guest may still run, so each page is copied first. The copy is hashed and stored.
-void ContentFiller::Store(const Region& region) {
+void ContentFiller::Store(Region& region) {
   alignas(4096) uint8_t copy[kPageBytes];
   for (uint64_t page = 0; page < region.page_count(); page++) {
     if (page % kPagesPerLook == 0 && stopping()) return;
-    if (IsZeroPage(region.page(page))) continue;
-    const PageCrc crc = CopyPageWithCrc(copy, region.page(page));
+    region.Read(page, copy);
+    if (region.error() != 0) return;
+    if (IsZeroPage(copy)) continue;
+    const PageCrc crc = CrcOfPage(copy);
     const ContentKey& key = *store_->key();
     if (!store_->Append(copy, {key.Hash(copy), key.Fingerprint(crc)})) return;
   }

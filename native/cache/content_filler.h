@@ -29,7 +29,7 @@ class ContentFiller {
 
  private:
   void Run();
-  void Store(const Region& region);
+  void Store(Region& region);
   bool stopping();
 
   std::shared_ptr<ContentStore> store_;

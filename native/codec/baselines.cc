@@ -9,12 +9,11 @@
 
 namespace dwcp {
 
-Baselines::Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDigester digester)
-    : region_(std::move(region)),
-      digester_(std::move(digester)),
-      slots_per_stripe_(static_cast<uint32_t>(
-          std::min(region_->page_count(), bytes_max / kPageBytes) / kStripes)),
-      slot_of_(region_->page_count()),
+Baselines::Baselines(uint64_t page_count, uint64_t bytes_max, PageDigester digester)
+    : digester_(std::move(digester)),
+      slots_per_stripe_(
+          static_cast<uint32_t>(std::min(page_count, bytes_max / kPageBytes) / kStripes)),
+      slot_of_(page_count),
       slots_(size_t{slots_per_stripe_} * kStripes) {
   DWCP_CHECK(digester_.keyed(), "deltas and duplicate pages require keyed digests");
   for (size_t i = 0; i < kStripes; i++) {
@@ -82,10 +81,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
   sent.page = static_cast<uint32_t>(page);
   sent.used = true;
   sent.changed = known;
-  // Remember the bytes just sent, as the base of the page's next delta. Copying can be put off only
-  // if the region reports every write to us (it is "confined") and still holds those bytes.
-  sent.stays = region_->confined() && std::memcmp(region_->page(page), bytes, kPageBytes) == 0;
-  if (!sent.stays) Copy(slot, bytes);
+  Copy(slot, bytes);
   return length;
 }
 
@@ -111,25 +107,10 @@ uint64_t Baselines::FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8
   return none;
 }
 
-const uint8_t* Baselines::Sent(uint32_t slot) const {
-  const Slot& sent = slots_[slot];
-  return sent.stays ? region_->page(sent.page) : arena_->page(sent.place);
-}
-
 void Baselines::Copy(uint32_t slot, const uint8_t* bytes) {
   uint32_t& place = slots_[slot].place;
   if (place == kNowhere) place = used_.fetch_add(1, std::memory_order_relaxed);
   std::memcpy(arena_->page(place), bytes, kPageBytes);
-}
-
-void Baselines::Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) {
-  std::lock_guard<std::mutex> lock(StripeOf(page).mutex);
-  const uint32_t place = slot_of_[page];
-  if (place != kNever && place != kSent && slots_[place - 1].stays) {
-    Copy(place - 1, region_->page(page));
-    slots_[place - 1].stays = false;
-  }
-  PutBytes(region_->page(page) + offset, bytes, count);
 }
 
 void Baselines::Forget(uint64_t page) {

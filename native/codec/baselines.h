@@ -17,12 +17,10 @@ namespace dwcp {
 
 // A delta is made only against the page's last sent version, and only once the peer has
 // acknowledged that version.
-class Baselines final : public PageKeeper {
+class Baselines {
  public:
-  // Keeps up to `bytes_max` of sent pages. If the region is confined (see Region::confined), a page
-  // is copied only just before it changes, so the caller must register this object with
-  // Region::SetKeeper.
-  Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDigester digester);
+  // Keeps up to `bytes_max` of sent pages.
+  Baselines(uint64_t page_count, uint64_t bytes_max, PageDigester digester);
   Baselines(const Baselines&) = delete;
   Baselines& operator=(const Baselines&) = delete;
 
@@ -37,7 +35,6 @@ class Baselines final : public PageKeeper {
   // Forgets the last sent version of a page, so that no delta is based on it. Call this after the
   // peer refused the page, or after it was sent as a zero page.
   void Forget(uint64_t page);
-  void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
   // The keyed hash with which the receiver checks a page that it rebuilt from a delta or copied
   // from another page.
   const PageDigester& digester() const { return digester_; }
@@ -58,7 +55,6 @@ class Baselines final : public PageKeeper {
     uint32_t page = 0;
     bool used = false;
     bool changed = false;       // changed since the eviction clock hand last passed
-    bool stays = false;         // the region still holds the sent bytes, so no copy is needed
     uint32_t place = kNowhere;  // the copy's page in the arena, assigned at first use
   };
   struct Stripe {
@@ -68,15 +64,12 @@ class Baselines final : public PageKeeper {
   };
 
   Stripe& StripeOf(uint64_t page) { return stripes_[page / 16 % kStripes]; }
-  // Returns the last sent version of the page in `slot`: the region's own page if that is
-  // unchanged, and otherwise our copy.
-  const uint8_t* Sent(uint32_t slot) const;
+  const uint8_t* Sent(uint32_t slot) const { return arena_->page(slots_[slot].place); }
   void Copy(uint32_t slot, const uint8_t* bytes);
   // Allocates an index in `slots_` for a page. Another page is evicted only for a page that was
   // `sent_before`. Returns slots_.size() if no index is available.
   uint32_t Claim(Stripe& stripe, bool sent_before);
 
-  std::shared_ptr<Region> region_;
   const PageDigester digester_;
   uint32_t slots_per_stripe_;
   std::array<Stripe, kStripes> stripes_;

@@ -43,6 +43,7 @@ class SendCore {
   // the chunk before then is a protocol error.
   void Ready(uint64_t seq, uint64_t bytes);
   void Carry(uint64_t seq, int stream);
+  bool has_credit() const { return credit_bytes_ > 0; }
   // Limits the unacknowledged bytes further than the peer's credit does.
   void LimitOutstanding(uint64_t bytes) { limit_bytes_ = bytes; }
   // Reassigns a chunk of a failed stream to `stream`. Returns its sequence, or 0 if there is none.

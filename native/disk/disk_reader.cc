@@ -79,7 +79,7 @@ uint64_t DiskReader::SkipPages(uint64_t end, PageSet* pages) {
   uint64_t count = 0;
   for (uint64_t page = first; page < end; page++) {
     if (!IsLacking(page, nullptr)) continue;
-    pass_.region->Clear(page);
+    pass_.region->Clear(page, 1);
     pages->Add(page);
     count++;
   }

@@ -21,8 +21,14 @@ class Landing final : public PageFile {
  public:
   explicit Landing(std::shared_ptr<OpenImage> image) : image_(std::move(image)) {}
   int Read(uint64_t page, uint8_t* to) override { return image_->Read(page, to); }
-  int Write(uint64_t page, const uint8_t* bytes) override { return image_->Write(page, bytes); }
-  int Clear(uint64_t page) override { return image_->Write(page, nullptr); }
+  int Write(uint64_t first, uint64_t count, const uint8_t* bytes) override {
+    int error = 0;
+    for (uint64_t i = 0; i < count && error == 0; i++) {
+      error = image_->Write(first + i, bytes == nullptr ? nullptr : bytes + i * kPageBytes);
+    }
+    return error;
+  }
+  int Clear(uint64_t first, uint64_t count) override { return Write(first, count, nullptr); }
 
  private:
   std::shared_ptr<OpenImage> image_;
@@ -35,7 +41,7 @@ OpenImage::OpenImage(std::unique_ptr<Image> image, PageDigester digester)
 
 std::shared_ptr<Region> OpenImage::RegionOf(std::shared_ptr<OpenImage> image) {
   const uint64_t size_bytes = image->page_count() * kPageBytes;
-  return Region::Of(std::make_unique<Landing>(std::move(image)), size_bytes);
+  return Region::Of(std::make_shared<Landing>(std::move(image)), size_bytes);
 }
 
 template <typename Work>

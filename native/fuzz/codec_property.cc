@@ -35,9 +35,7 @@ class Round {
         tally_(tally),
         from_(dwcp::Region::Scratch(kPages * kPageBytes)),
         to_(kPages * kPageBytes, 0x77) {
-    if (random_() % 2 == 0) from_->Confine();
-    baselines_ = std::make_shared<dwcp::Baselines>(from_, random_() % 4 * 512 * 1024, digester_);
-    from_->SetKeeper(baselines_);
+    baselines_ = std::make_shared<dwcp::Baselines>(kPages, random_() % 4 * 512 * 1024, digester_);
   }
 
   void Run() {
@@ -66,15 +64,11 @@ class Round {
     uint64_t words[512];
     const uint64_t kind = random_() % 5;
     if (kind == 0) std::memcpy(words, From(random_() % kPages), kPageBytes);
-    if (kind == 1) return from_->Change(page, 0, nullptr, kPageBytes);
+    if (kind == 1) std::memset(words, 0, kPageBytes);
     for (size_t i = 0; kind > 1 && i < 512; i++) {
       words[i] = kind == 2 ? random_() : kind == 3 ? i * page : random_() % 50;
     }
-    // Write the page in two pieces, as reads from QEMU's socket may deliver it.
-    const auto* bytes = reinterpret_cast<const uint8_t*>(words);
-    const size_t first = random_() % kPageBytes;
-    from_->Change(page, 0, bytes, first);
-    from_->Change(page, first, bytes + first, kPageBytes - first);
+    std::memcpy(from_->page(page), words, kPageBytes);
   }
   void Edit(uint64_t page) {
     const uint64_t kind = random_() % 8;
@@ -83,7 +77,7 @@ class Round {
     // Change a random number of bytes: usually a few, and sometimes too many to encode as a delta.
     for (uint64_t i = random_() % (kind == 3 ? 700 : 30); i > 0; i--) {
       const auto byte = static_cast<uint8_t>(random_());
-      from_->Change(page, random_() % kPageBytes, &byte, 1);
+      from_->page(page)[random_() % kPageBytes] = byte;
     }
   }
 

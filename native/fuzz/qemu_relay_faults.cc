@@ -1,5 +1,5 @@
 // Fault test for qemu::Source and qemu::Target. This program plays the source QEMU, the destination
-// QEMU and the link between the two relays. It truncates and corrupts bytes, closes connections at
+// QEMU, the engine and the link. It truncates and corrupts bytes, closes connections at
 // random, and calls the relays' methods meanwhile. Nothing may crash, and a failed relay must not
 // busy-loop. Built with sanitizers by scripts/sanitize.mjs.
 //
@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <chrono>
 #include <cstring>
 #include <random>
@@ -24,6 +25,8 @@
 
 namespace {
 
+using dwcp::kPageBytes;
+using dwcp::PageQueue;
 using dwcp::PageSet;
 using dwcp::Region;
 using dwcp::qemu::ByteOutput;
@@ -111,6 +114,30 @@ bool ComesToRest() {
   return false;
 }
 
+// The part of a destination QEMU that BlockFinder needs: it loads the last page record that it got.
+void LoadMarker(const std::vector<uint8_t>& loaded, const Region& ram) {
+  ByteOutput head;
+  head.Be64(kFlagPage);
+  head.Str8("pc.ram");
+  const auto at = std::find_end(loaded.begin(), loaded.end(), head.bytes.begin(), head.bytes.end());
+  if (static_cast<size_t>(loaded.end() - at) < head.bytes.size() + kPageBytes) return;
+  std::copy_n(at + static_cast<ptrdiff_t>(head.bytes.size()), kPageBytes, ram.data());
+}
+
+// The engine's part: takes a batch, and writes its pages if the destination is ready. Returns the
+// number of batches taken.
+size_t Carry(PageQueue* queue, ProcessRam* ram) {
+  const std::optional<PageSet> batch = queue->Take(1);
+  if (!batch) return 0;
+  for (uint64_t page = batch->Next(0); page < batch->page_count(); page = batch->Next(page + 1)) {
+    uint8_t copy[kPageBytes];
+    std::memcpy(copy, queue->page(page), kPageBytes);
+    if (ram != nullptr && copy[0] == 0) ram->Clear(page, 1);
+    if (ram != nullptr && copy[0] != 0) ram->Write(page, 1, copy);
+  }
+  return 1;
+}
+
 struct Tally {
   uint64_t rounds = 0, failed = 0, loaded = 0, passed = 0, rests = 0, replaced = 0;
 };
@@ -122,20 +149,18 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
   const std::string in_path = folder + "/in", carried_path = folder + "/carried";
   const int control_listener = dwcp::ListenLocal(control_path);
   const int qemu_listener = dwcp::ListenLocal(in_path);
-  const uint64_t size = kPages * dwcp::kPageBytes;
-  auto shadow = Region::Scratch(size);
-  auto staging = Region::Scratch(size);
-  PageSet dirty(kPages);
+  const auto ram = Region::Create("ram", kPages * kPageBytes);
   std::vector<uint8_t> stream = Stream(&random, 1 + static_cast<int>(random() % 4));
   if (one_in(3)) stream[random() % stream.size()] ^= 1 << random() % 8;
   if (one_in(8)) stream[random() % 16] ^= 1;
   if (one_in(6)) stream.resize(random() % stream.size());
   size_t written = 0;
-  bool ram_ended = false, finished = false, failed = false;
-  std::vector<uint8_t> on_its_way;
+  size_t unacknowledged = 0;
+  bool finished = false, failed = false;
+  std::vector<uint8_t> on_its_way, loaded;
   {
-    Source source([] {}, shadow, out_path, control_path, 64 * dwcp::kPageBytes);
-    Target target([] {}, staging, carried_path, in_path, dwcp::PageDigester::Random(), kPages);
+    Source source([] {}, out_path, control_path, {kPageBytes, {}});
+    Target target([] {}, {carried_path, in_path, getpid(), kPages, dwcp::PageDigester::Random()});
     End control, waiting, writing{dwcp::ConnectLocal(out_path)};
     End carried{dwcp::ConnectLocal(carried_path)};
     for (int step = 0; step < kSteps; step++) {
@@ -149,36 +174,33 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
       if (!on_its_way.empty() && one_in(200)) on_its_way[random() % on_its_way.size()] ^= 0x40;
       const size_t sent = carried.Write(on_its_way.data(), on_its_way.size());
       on_its_way.erase(on_its_way.begin(), on_its_way.begin() + static_cast<ptrdiff_t>(sent));
-      if (one_in(2)) waiting.Read(piece);
+      const std::shared_ptr<ProcessRam> found = target.state().ram;
+      const std::vector<uint8_t> given = waiting.Read(one_in(2) ? piece : 0);
+      loaded.insert(loaded.end(), given.begin(), given.end());
+      if (found == nullptr && !given.empty()) LoadMarker(loaded, *ram);
       if (one_in(8)) waiting.Write(stream.data(), piece % 100);
       if (one_in(8)) control.Write(stream.data(), piece % 100);
       source.SetReading(!one_in(10));
-      source.TakeDirty(&dirty);
-      if (one_in(4)) source.EndRound();
-      PageSet pages(kPages), zeros(kPages);
-      for (uint64_t i = random() % 20; i > 0; i--) pages.Add(random() % kPages);
-      zeros.AddRange(random() % (kPages - 8), 8);
-      if (ram_ended && !finished) {
-        finished = true;
-        pages.AddAll();
-        target.Finish(pages, zeros);
-      } else if (!finished) {
-        target.Feed(pages, zeros);
+      if (one_in(4)) source.AwaitCarried();
+      if (const std::shared_ptr<PageQueue> queue = source.pages()) {
+        if (one_in(2)) unacknowledged += Carry(queue.get(), found.get());
+        const size_t acknowledged = random() % (unacknowledged + 1);
+        queue->Acknowledge(acknowledged);
+        unacknowledged -= acknowledged;
       }
       for (const RelayEvent& event : source.TakeEvents()) {
-        if (!strcmp(event.type, "ramEnded")) source.Release(one_in(2) ? 0 : 1);
         tally->passed += !strcmp(event.type, "passThrough");
         failed = failed || !strcmp(event.type, "failed");
       }
       for (const RelayEvent& event : target.TakeEvents()) {
-        ram_ended = ram_ended || !strcmp(event.type, "ramEnded");
+        finished = finished || !strcmp(event.type, "ramEnded");
         failed = failed || !strcmp(event.type, "failed");
       }
-      if (one_in(400)) {
+      if (finished) target.Finish();
+      if (one_in(step < 3 ? 8 : 400)) {
         waiting.Close();
         try {
-          target.Replace(in_path);
-          tally->replaced++;
+          tally->replaced += target.Replace(in_path, getpid());
         } catch (const std::system_error&) {
           // Replace could not connect, because the fake QEMU's listen backlog is full. That is
           // harmless.

@@ -63,15 +63,12 @@ void RoundTrip(const uint8_t* data, size_t bytes, size_t piece_bytes) {
 }
 
 void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes) {
-  constexpr uint64_t kPages = 1 << 16;
   static const dwcp::PageDigester kDigester = dwcp::PageDigester::Random();
-  dwcp::qemu::FedPages fed(kDigester, kPages);
-  dwcp::qemu::StreamTap tap(&fed, 1);
+  dwcp::qemu::FedPages fed(kDigester, 1);
+  dwcp::qemu::StreamTap tap(&fed);
   for (size_t at = 0; at < bytes; at += piece_bytes) {
     tap.Feed(data + at, std::min(piece_bytes, bytes - at));
   }
-  dwcp::PageDigest of_one_page;
-  fed.CopyRam(1, &of_one_page);
 }
 
 // The kernel does the placer's writes, so no sanitizer sees them. The pages around the RAM do.

@@ -16,7 +16,6 @@ class PageDigests {
   void Copy(uint64_t first, uint64_t count, PageDigest* to) const {
     for (uint64_t i = 0; i < count; i++) to[i] = (*this)[first + i];
   }
-  void Clear() { inverted_.Clear(); }
 
  private:
   static_assert(kNeverLanded == ~PageDigest{0},

@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstring>
 #include <system_error>
 #include <utility>
 
@@ -86,10 +85,16 @@ std::shared_ptr<Region> Region::Map(int fd, uint64_t size_bytes, uint64_t offset
   return std::shared_ptr<Region>(new Region(own, data, size_bytes));
 }
 
-std::shared_ptr<Region> Region::Of(std::unique_ptr<PageFile> file, uint64_t size_bytes) {
+std::shared_ptr<Region> Region::Of(std::shared_ptr<PageFile> file, uint64_t size_bytes) {
   RequireWholePages(size_bytes, 0);
   std::shared_ptr<Region> region(new Region(-1, nullptr, size_bytes));
   region->file_ = std::move(file);
+  return region;
+}
+
+std::shared_ptr<Region> Region::Of(std::shared_ptr<PageQueue> queue, uint64_t size_bytes) {
+  std::shared_ptr<Region> region(new Region(-1, nullptr, size_bytes));
+  region->queue_ = std::move(queue);
   return region;
 }
 
@@ -125,27 +130,6 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
     data += part.size_bytes;
   }
   return region;
-}
-
-void Region::SetKeeper(std::weak_ptr<PageKeeper> keeper) {
-  std::lock_guard<std::mutex> lock(keeper_mutex_);
-  keeper_ = std::move(keeper);
-}
-
-void Region::Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) {
-  std::lock_guard<std::mutex> lock(keeper_mutex_);
-  if (const std::shared_ptr<PageKeeper> keeper = keeper_.lock()) {
-    return keeper->Change(page, offset, bytes, count);
-  }
-  PutBytes(this->page(page) + offset, bytes, count);
-}
-
-void PutBytes(uint8_t* to, const uint8_t* bytes, size_t count) {
-  if (bytes == nullptr) {
-    std::memset(to, 0, count);
-  } else {
-    std::memcpy(to, bytes, count);
-  }
 }
 
 Region::~Region() {

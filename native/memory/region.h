@@ -5,7 +5,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <vector>
 
@@ -15,22 +14,16 @@ namespace dwcp {
 
 constexpr size_t kPageBytes = 4096;
 
-// Intercepts every write to a region that is changed only through Region::Change, so that it can
-// save the old content of a page first.
-class PageKeeper {
- public:
-  virtual ~PageKeeper() = default;
-  // Writes `count` bytes at `offset` of a page, or zeros if `bytes` is null.
-  virtual void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) = 0;
-};
+class PageQueue;
 
-// Backing store for a region that is not memory, such as a disk image. Calls return 0 or an errno.
+// Backing store for a region that is not this process's memory, such as a disk image. Calls return
+// 0 or an errno.
 class PageFile {
  public:
   virtual ~PageFile() = default;
   virtual int Read(uint64_t page, uint8_t* to) = 0;
-  virtual int Write(uint64_t page, const uint8_t* bytes) = 0;
-  virtual int Clear(uint64_t page) = 0;
+  virtual int Write(uint64_t first, uint64_t count, const uint8_t* bytes) = 0;
+  virtual int Clear(uint64_t first, uint64_t count) = 0;
 };
 
 class Region {
@@ -51,7 +44,9 @@ class Region {
   static std::shared_ptr<Region> Join(const std::vector<Part>& parts, bool coarse);
 
   // Creates a region that is not mapped into memory. Its pages are read and written through `file`.
-  static std::shared_ptr<Region> Of(std::unique_ptr<PageFile> file, uint64_t size_bytes);
+  static std::shared_ptr<Region> Of(std::shared_ptr<PageFile> file, uint64_t size_bytes);
+  // Creates a region that can only be sent. Its pages come through `queue`.
+  static std::shared_ptr<Region> Of(std::shared_ptr<PageQueue> queue, uint64_t size_bytes);
 
   Region(const Region&) = delete;
   Region& operator=(const Region&) = delete;
@@ -66,9 +61,10 @@ class Region {
   // False for a region on a PageFile, whose pages only Read, Write and Clear can reach.
   bool mapped() const { return data_ != nullptr; }
   void Read(uint64_t page, uint8_t* to);
-  void Write(uint64_t page, const uint8_t* bytes);
-  // Zeroes a page. A page that is already zero is not written.
-  void Clear(uint64_t page);
+  void Write(uint64_t first, uint64_t count, const uint8_t* bytes);
+  // Zeroes pages. A page that is already zero is not written.
+  void Clear(uint64_t first, uint64_t count);
+  const std::shared_ptr<PageQueue>& queue() const { return queue_; }
   // The PageFile's first errno, or 0.
   int error() const { return error_; }
   // Whether a file of a joined region was truncated or ran out of space. The region then reads as
@@ -76,13 +72,6 @@ class Region {
   bool lost() const { return guard_ != nullptr && guard_->lost(); }
   // Whether writes are tracked per huge page, so that most pages reported dirty have not changed.
   bool coarse() const { return coarse_; }
-
-  // Declares that from now on pages are written only through Change. The PageKeeper, which keeps
-  // old versions of pages, can then put off copying a page until it is about to change.
-  void Confine() { confined_ = true; }
-  bool confined() const { return confined_; }
-  void SetKeeper(std::weak_ptr<PageKeeper> keeper);
-  void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count);
 
  private:
   Region(int fd, uint8_t* data, uint64_t size_bytes)
@@ -92,16 +81,11 @@ class Region {
   int fd_;
   uint8_t* data_;
   uint64_t size_bytes_;
-  std::unique_ptr<PageFile> file_;
+  std::shared_ptr<PageFile> file_;
+  std::shared_ptr<PageQueue> queue_;
   std::atomic<int> error_{0};
   std::unique_ptr<BusGuard> guard_;
   bool coarse_ = false;
-  bool confined_ = false;
-  std::mutex keeper_mutex_;  // held while a page changes
-  std::weak_ptr<PageKeeper> keeper_;
 };
-
-// Copies `count` bytes, or writes zeros if `bytes` is null.
-void PutBytes(uint8_t* to, const uint8_t* bytes, size_t count);
 
 }  // namespace dwcp

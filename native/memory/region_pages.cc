@@ -11,14 +11,16 @@ void Region::Read(uint64_t page, uint8_t* to) {
   std::memcpy(to, this->page(page), kPageBytes);
 }
 
-void Region::Write(uint64_t page, const uint8_t* bytes) {
-  if (!mapped()) return Note(file_->Write(page, bytes));
-  CopyPage(this->page(page), bytes);
+void Region::Write(uint64_t first, uint64_t count, const uint8_t* bytes) {
+  if (!mapped()) return Note(file_->Write(first, count, bytes));
+  for (uint64_t i = 0; i < count; i++) CopyPage(page(first + i), bytes + i * kPageBytes);
 }
 
-void Region::Clear(uint64_t page) {
-  if (!mapped()) return Note(file_->Clear(page));
-  if (!IsZeroPage(this->page(page))) std::memset(this->page(page), 0, kPageBytes);
+void Region::Clear(uint64_t first, uint64_t count) {
+  if (!mapped()) return Note(file_->Clear(first, count));
+  for (uint64_t index = first; index < first + count; index++) {
+    if (!IsZeroPage(page(index))) std::memset(page(index), 0, kPageBytes);
+  }
 }
 
 void Region::Note(int error) {

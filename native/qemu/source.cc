@@ -4,16 +4,16 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <system_error>
 
 #include "engine/local_socket.h"
+#include "memory/region.h"
 #include "qemu/control_stream.h"
 
 namespace dwcp::qemu {
 namespace {
 
-// Dirty pages are reported once there are enough for a chunk, or earlier if QEMU's output pauses.
-constexpr uint64_t kTellPages = 256;
 // The search for the end of the device state gives up beyond this size.
 constexpr size_t kDevicesBytesMax = 16 << 20;
 
@@ -39,17 +39,13 @@ bool IsWhole(const std::vector<uint8_t>& devices) {
 
 }  // namespace
 
-Source::Source(Notify notify, std::shared_ptr<Region> shadow, std::string listen_path,
-               const std::string& control_path, uint64_t backlog_bytes)
+Source::Source(Notify notify, std::string listen_path, const std::string& control_path,
+               BlockChoice choice)
     : Relay(std::move(notify)),
-      shadow_(std::move(shadow)),
       listen_path_(std::move(listen_path)),
-      backlog_pages_max_(backlog_bytes / kPageBytes),
-      piece_(kPieceBytes),
+      choice_(std::move(choice)),
       parser_(this),
-      ever_(shadow_->page_count()),
-      dirty_(shadow_->page_count()) {
-  shadow_->Confine();
+      buffer_(new uint8_t[PageQueue::kBufferBytes]) {
   const int control_fd = ConnectLocal(control_path);
   if (control_fd < 0) Refuse(control_fd, control_path);
   control_.Adopt(control_fd);
@@ -66,67 +62,35 @@ Source::~Source() {
   }
 }
 
-uint64_t Source::TakeDirty(PageSet* pages) {
-  uint64_t taken;
-  {
-    std::lock_guard<std::mutex> lock(mutex_);
-    pages->Union(dirty_);
-    taken = counters_.dirty_pages;
-    dirty_.Clear();
-    counters_.dirty_pages = dirty_with_bytes_ = 0;
-    told_dirty_ = told_enough_ = false;
-  }
-  Wake();
-  return taken;
+std::shared_ptr<PageQueue> Source::pages() {
+  std::lock_guard<std::mutex> lock(queue_mutex_);
+  return queue_;
 }
 
 void Source::SetReading(bool reading) {
-  {
-    std::lock_guard<std::mutex> lock(mutex_);
-    reading_ = reading;
-  }
+  reading_ = reading;
   Wake();
 }
 
-void Source::EndRound() {
-  {
-    std::lock_guard<std::mutex> lock(mutex_);
-    rounds_ended_++;
-  }
+void Source::AwaitCarried() {
+  awaits_carried_ = true;
   Wake();
-}
-
-void Source::Release(uint64_t last_sequence) {
-  {
-    std::lock_guard<std::mutex> lock(mutex_);
-    released_ = true;
-    last_sequence_ = last_sequence;
-  }
-  Wake();
-}
-
-SourceCounters Source::counters() {
-  std::lock_guard<std::mutex> lock(mutex_);
-  return counters_;
 }
 
 bool Source::MayRead() {
-  if (!qemu_.open() || qemu_ended_ || control_.full() || held_ || mode_ == Mode::kFailed) {
-    return false;
-  }
-  std::lock_guard<std::mutex> lock(mutex_);
-  return reading_ && dirty_with_bytes_ < backlog_pages_max_;
+  if (!qemu_.open() || qemu_ended_ || control_.full() || !reading_) return false;
+  if (mode_ == Mode::kPages) return queue_->HasRoom();
+  return mode_ != Mode::kAwaitsChunks && mode_ != Mode::kFailed;
 }
 
 void Source::Prepare(std::vector<pollfd>* wanted) {
-  {
-    std::lock_guard<std::mutex> lock(mutex_);
-    for (; rounds_told_ < rounds_ended_ && mode_ == Mode::kPages && !ram_ended_; rounds_told_++) {
-      Frame(kControlRound, 0);
-    }
-    if (held_ && released_) EndRam();
+  if (awaits_carried_ && (queue_ == nullptr || queue_->IsAcknowledged())) {
+    awaits_carried_ = false;
+    Emit("carried");
   }
-  if (qemu_ended_ && !held_) control_.EndAfterQueue();
+  if (mode_ == Mode::kAwaitsChunks) EndRam();
+  if (qemu_ended_ && mode_ != Mode::kAwaitsChunks) control_.EndAfterQueue();
+  if (queue_ != nullptr) wanted->push_back({queue_->reader_bell().fd(), POLLIN, 0});
   if (control_.open() && !control_.Flush()) {
     control_.Close();
     qemu_.Close();
@@ -149,10 +113,14 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
 
 void Source::Turn(const std::vector<pollfd>& ready) {
   if (EventsOf(ready, listen_fd_) != 0) Accept();
+  if (queue_ != nullptr && EventsOf(ready, queue_->reader_bell().fd()) != 0) {
+    queue_->reader_bell().Silence();
+  }
   const short control = EventsOf(ready, control_.fd());
   if ((control & (POLLIN | POLLHUP | POLLERR)) != 0 && qemu_.open()) {
-    const ssize_t got = control_.Read(piece_.data(), piece_.size());
-    if (got > 0) qemu_.Write(piece_.data(), static_cast<size_t>(got));
+    uint8_t reply[4096];
+    const ssize_t got = control_.Read(reply, sizeof reply);
+    if (got > 0) qemu_.Write(reply, static_cast<size_t>(got));
     if (got < 0) {
       // The agent ended the migration. Close QEMU's connection so that QEMU notices.
       control_.Close();
@@ -175,41 +143,35 @@ void Source::Accept() {
 }
 
 void Source::ReadQemu() {
-  const ssize_t got = qemu_.Read(piece_.data(), piece_.size());
-  if (got > 0) parser_.Feed(piece_.data(), static_cast<size_t>(got));
+  uint8_t* const bytes = buffer_.get() + kPageBytes;
+  const ssize_t got = qemu_.Read(bytes, PageQueue::kBufferBytes - kPageBytes);
+  if (got > 0) parser_.Feed(bytes, static_cast<size_t>(got));
   if (got < 0) {
     qemu_ended_ = true;
     parser_.Finish();
     if (mode_ == Mode::kUndecided)
       PassThrough("QEMU's migration stream ended before its first page");
   }
-  if (mode_ == Mode::kPassThrough || (ram_ended_ && !held_)) {
-    if (mode_ == Mode::kPages) SeekEnd();
-    control_.Write(writer_.bytes().data(), writer_.bytes().size());
-    writer_.bytes().clear();
-  }
-  bool tell;
-  {
-    std::lock_guard<std::mutex> lock(mutex_);
-    const bool pauses = got < static_cast<ssize_t>(piece_.size());
-    // Notify the agent of dirty pages at most twice until it takes them: when QEMU's output pauses,
-    // and when there are enough for a chunk. The agent may ignore the first and wait for more.
-    const bool is_enough = counters_.dirty_pages >= kTellPages;
-    tell = (is_enough && !told_enough_) || (pauses && !told_dirty_ && counters_.dirty_pages > 0);
-    told_dirty_ = told_dirty_ || tell;
-    told_enough_ = told_enough_ || (tell && is_enough);
-  }
-  if (tell) Emit("dirty");
-  if (ram_ended_ && held_) Emit("ramEnded");
+  if (queue_ != nullptr) queue_->Push(read_pages_, &buffer_);
+  read_pages_.clear();
+  if (mode_ == Mode::kPages) FrameWritten();
+  if (mode_ == Mode::kPassThrough || mode_ == Mode::kDevices) SendUnframed();
 }
 
+// Sends the device state as soon as the last chunk of pages has its sequence number. The
+// destination waits for that chunk, which saves a round trip of downtime.
 void Source::EndRam() {
+  const std::optional<uint64_t> last_sequence = queue_->LastSequence();
+  if (!last_sequence) return;
   ByteOutput awaited;
-  if (last_sequence_ > 0) awaited.Be64(last_sequence_);
-  held_ = false;
-  Frame(kControlRamEnded, awaited.bytes.size());
-  control_.Write(awaited.bytes.data(), awaited.bytes.size());
-  SeekEnd();
+  awaited.Be64(*last_sequence);
+  Frame(kControlRamEnded, awaited.bytes.data(), awaited.bytes.size());
+  mode_ = Mode::kDevices;
+  SendUnframed();
+}
+
+void Source::SendUnframed() {
+  if (mode_ == Mode::kDevices) SeekEnd();
   control_.Write(writer_.bytes().data(), writer_.bytes().size());
   writer_.bytes().clear();
 }
@@ -224,38 +186,65 @@ void Source::SeekEnd() {
   if (!seeks_end_) devices_ = {};
 }
 
-void Source::Frame(uint8_t type, size_t count) {
+void Source::Frame(uint8_t type, const uint8_t* body, size_t count) {
   ByteOutput frame;
   frame.U8(type);
   frame.Be32(count);
   control_.Write(frame.bytes.data(), frame.bytes.size());
+  control_.Write(body, count);
+}
+
+void Source::FrameWritten() {
+  std::vector<uint8_t>& bytes = writer_.bytes();
+  for (size_t at = 0; at < bytes.size(); at += kControlBytesMax) {
+    Frame(kControlBytes, bytes.data() + at, std::min<size_t>(kControlBytesMax, bytes.size() - at));
+  }
+  bytes.clear();
+}
+
+// Indexes into the stream's list of blocks, in the order of their pages' numbers.
+std::vector<size_t> Source::ChosenBlocks() const {
+  const std::vector<RamBlock>& blocks = parser_.blocks();
+  const auto rank = [&](size_t index) {
+    return std::find(choice_.first.begin(), choice_.first.end(), blocks[index].name);
+  };
+  std::vector<size_t> chosen;
+  for (size_t i = 0; i < blocks.size(); i++) {
+    if (blocks[i].bytes >= choice_.bytes_min || rank(i) != choice_.first.end()) chosen.push_back(i);
+  }
+  std::stable_sort(chosen.begin(), chosen.end(),
+                   [&](size_t one, size_t other) { return rank(one) < rank(other); });
+  return chosen;
 }
 
 // Chooses between extracting pages and pass-through, at the first section with pages. All earlier
 // bytes are still buffered, so either is possible.
 void Source::Decide() {
-  uint64_t pages = 0;
-  for (const RamBlock& block : parser_.blocks()) {
-    first_pages_.push_back(pages);
-    pages += block.bytes / kTargetPageBytes;
-  }
-  if (pages > shadow_->page_count())
-    return PassThrough("the VM's RAM blocks are larger than the buffer reserved for them");
-  if (writer_.bytes().size() > kControlBytesMax)
-    return PassThrough("QEMU's migration stream has too much data before its first page");
-  mode_ = Mode::kPages;
+  const std::vector<size_t> chosen = ChosenBlocks();
   ByteOutput layout;
   layout.Be32(parser_.ram_section());
-  layout.Be32(parser_.blocks().size());
-  for (const RamBlock& block : parser_.blocks()) {
+  layout.Be32(chosen.size());
+  first_pages_.resize(parser_.blocks().size());
+  uint64_t pages = 0;
+  for (const size_t index : chosen) {
+    const RamBlock& block = parser_.blocks()[index];
+    first_pages_[index] = static_cast<uint32_t>(pages);
+    pages += block.bytes / kTargetPageBytes;
     layout.Str8(block.name);
     layout.Be64(block.bytes);
   }
-  Frame(kControlLayout, layout.bytes.size());
-  control_.Write(layout.bytes.data(), layout.bytes.size());
-  Frame(kControlBytes, writer_.bytes().size());
-  control_.Write(writer_.bytes().data(), writer_.bytes().size());
-  writer_.bytes().clear();
+  if (pages == 0 || pages > kLayoutPagesMax)
+    return PassThrough("the VM's RAM blocks are too small or too large");
+  auto queue = std::make_shared<PageQueue>(pages);
+  if (queue->reader_bell().fd() < 0 || queue->sender_bell().fd() < 0)
+    return PassThrough("the agent is out of file descriptors");
+  mode_ = Mode::kPages;
+  FrameWritten();
+  Frame(kControlLayout, layout.bytes.data(), layout.bytes.size());
+  {
+    std::lock_guard<std::mutex> lock(queue_mutex_);
+    queue_ = std::move(queue);
+  }
   Emit("pages");
 }
 
@@ -273,33 +262,30 @@ void Source::OnToken(const Token& token) {
     PassThrough("the VM's RAM is shared and is not in the migration stream");
   }
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kOpaque) PassThrough(token.text);
-  if (mode_ == Mode::kFailed) return;
-  if (mode_ != Mode::kPages || ram_ended_) return writer_.OnToken(token);
-  PageToken(token);
+  if (mode_ == Mode::kPages) return RamToken(token);
+  if (mode_ != Mode::kFailed) writer_.OnToken(token);
 }
 
-void Source::PageToken(const Token& token) {
+// QEMU writes sections at a high rate, so those that end up empty are left out.
+void Source::RamToken(const Token& token) {
   switch (token.kind) {
     case TokenKind::kSectionPart:
-    case TokenKind::kSectionEnd:
-    case TokenKind::kEndOfRecords:
-      return;
-    case TokenKind::kFooter:
-      ram_ended_ = held_ = parser_.ram_ended();
-      return;
-    case TokenKind::kCommand:
-      Frame(kControlBytes, 5 + token.payload_bytes);
-      writer_.OnToken(token);
-      control_.Write(writer_.bytes().data(), writer_.bytes().size());
-      writer_.bytes().clear();
+      unwritten_section_ = token;
       return;
     case TokenKind::kZero:
-      if (token.fill != 0) return Fail("a zero-page record has a non-zero fill byte");
-      return TakePage(first_pages_[token.block] + token.offset / kTargetPageBytes, true);
     case TokenKind::kPage:
-      page_ = first_pages_[token.block] + token.offset / kTargetPageBytes;
-      page_bytes_ = 0;
-      in_page_ = true;
+      return PageToken(token);
+    case TokenKind::kSectionEnd:
+    case TokenKind::kCommand:
+    case TokenKind::kEndOfRecords:
+      if (!unwritten_section_) writer_.OnToken(token);
+      return;
+    case TokenKind::kFooter:
+      if (!unwritten_section_) writer_.OnToken(token);
+      unwritten_section_.reset();
+      if (!parser_.ram_ended()) return;
+      FrameWritten();
+      mode_ = Mode::kAwaitsChunks;
       return;
     default:
       // Earlier pages were already taken out of the stream, so it is too late to fall back to
@@ -310,40 +296,36 @@ void Source::PageToken(const Token& token) {
   }
 }
 
-void Source::OnBytes(const uint8_t* bytes, size_t count) {
-  if (mode_ == Mode::kFailed) return;
-  if (!in_page_) {
-    if (mode_ == Mode::kPages && !ram_ended_) return control_.Write(bytes, count);
-    return writer_.OnBytes(bytes, count);
+void Source::PageToken(const Token& token) {
+  const std::optional<uint32_t> first_page = first_pages_[token.block];
+  if (!first_page) {
+    if (unwritten_section_) writer_.OnToken(*unwritten_section_);
+    unwritten_section_.reset();
+    return writer_.OnToken(token);
   }
-  shadow_->Change(page_, page_bytes_, bytes, count);
-  page_bytes_ += count;
-  if (page_bytes_ < kPageBytes) return;
-  in_page_ = false;
-  TakePage(page_, false);
+  // The parser has checked that a page lies within its block.
+  const auto page = static_cast<uint32_t>(*first_page + token.offset / kTargetPageBytes);
+  if (token.kind == TokenKind::kPage) {
+    page_ = page;
+  } else if (token.fill == 0) {
+    read_pages_.push_back({page, nullptr});
+  } else {
+    Fail("a zero-page record has a non-zero fill byte");
+  }
 }
 
-// Marks a page dirty. Call it only after the whole page is written, so that the last version sent
-// is never torn.
-void Source::TakePage(uint64_t page, bool zero) {
-  // Our copy of the RAM (`shadow_`) and the destination's both start as zeros, so a page that has
-  // only ever been zero is neither written nor sent.
-  const bool untouched = zero && !ever_.Has(page);
-  if (zero && !untouched) shadow_->Change(page, 0, nullptr, kPageBytes);
-  std::lock_guard<std::mutex> lock(mutex_);
-  (zero ? counters_.zero_pages : counters_.pages)++;
-  if (untouched) {
-    counters_.still_zero_pages++;
-    return;
+void Source::OnBytes(const uint8_t* bytes, size_t count) {
+  if (mode_ == Mode::kFailed) return;
+  if (!page_) return writer_.OnBytes(bytes, count);
+  if (count < kPageBytes) {
+    split_page_.insert(split_page_.end(), bytes, bytes + count);
+    if (split_page_.size() < kPageBytes) return;
+    std::copy(split_page_.begin(), split_page_.end(), buffer_.get());
+    split_page_.clear();
+    bytes = buffer_.get();
   }
-  if (!ever_.Has(page)) {
-    ever_.Add(page);
-    counters_.shadow_pages++;
-  }
-  if (dirty_.Has(page)) return;
-  dirty_.Add(page);
-  counters_.dirty_pages++;
-  if (!zero) dirty_with_bytes_++;
+  read_pages_.push_back({*page_, bytes});
+  page_.reset();
 }
 
 void Source::Fail(const std::string& message) {

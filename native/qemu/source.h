@@ -1,100 +1,87 @@
-// The source's relay. QEMU writes its migration stream to this relay's socket. Pages are copied
-// into the shadow (a copy of all RAM blocks, concatenated) and marked dirty. All other bytes go, in
-// order, into the control stream. If the stream cannot be parsed up to its first page, it is passed
-// through unchanged.
+// The source's relay. QEMU writes its migration stream to this relay's socket. The pages of large
+// RAM blocks go into a PageQueue, numbered through those blocks. All other bytes go, in order, into
+// the control stream. If the stream cannot be parsed up to its first page, it is passed through
+// unchanged.
 #pragma once
 #include <memory>
+#include <optional>
 
-#include "memory/page_set.h"
-#include "memory/region.h"
+#include "memory/page_queue.h"
 #include "qemu/relay.h"
 #include "qemu/stream_parser.h"
 #include "qemu/stream_writer.h"
 
 namespace dwcp::qemu {
 
-struct SourceCounters {
-  uint64_t pages = 0;             // data page records
-  uint64_t zero_pages = 0;        // zero page records, whether they are sent or not
-  uint64_t still_zero_pages = 0;  // of those, pages that were always zero and are not sent
-  uint64_t dirty_pages = 0;
-  uint64_t shadow_pages = 0;  // pages of the shadow that were ever written
+// The RAM blocks whose pages are taken out of the stream.
+struct BlockChoice {
+  uint64_t bytes_min;
+  std::vector<std::string> first;  // these too, and their pages are numbered first
 };
 
 class Source final : public Relay, private TokenSink {
  public:
-  // Listens at `listen_path` for QEMU's migration stream. Everything in that stream except page
-  // contents is forwarded to the socket at `control_path`. Throws std::system_error.
-  Source(Notify notify, std::shared_ptr<Region> shadow, std::string listen_path,
-         const std::string& control_path, uint64_t backlog_bytes);
+  // Listens at `listen_path` for QEMU's migration stream, and writes the control stream to the
+  // socket at `control_path`. Throws std::system_error.
+  Source(Notify notify, std::string listen_path, const std::string& control_path,
+         BlockChoice choice);
   ~Source() override;
 
-  // Moves the set of dirty pages into `pages`, which must be sized for page_count() pages. Returns
-  // the number of dirty pages.
-  uint64_t TakeDirty(PageSet* pages);
+  // Null before the event "pages".
+  std::shared_ptr<PageQueue> pages();
   // Pauses or resumes reading from QEMU. QEMU's writes block during a pause.
   void SetReading(bool reading);
-  uint64_t page_count() const { return shadow_->page_count(); }
-  void EndRound();
-  // Sends the VM's device state. Call it after TakeDirty has returned the last dirty page. The
-  // destination's relay withholds the device state from its QEMU until all chunks of pages up to
-  // `last_sequence` have arrived; 0 means that they already have.
-  void Release(uint64_t last_sequence);
-  SourceCounters counters();
+  // Emits "carried" once every page that was read is acknowledged.
+  void AwaitCarried();
 
  private:
-  enum class Mode { kUndecided, kPages, kPassThrough, kFailed };
+  enum class Mode { kUndecided, kPages, kAwaitsChunks, kDevices, kPassThrough, kFailed };
 
   void Prepare(std::vector<pollfd>* wanted) override;
   void Turn(const std::vector<pollfd>& ready) override;
   void OnToken(const Token& token) override;
   void OnBytes(const uint8_t* bytes, size_t count) override;
+  std::vector<size_t> ChosenBlocks() const;
   void Decide();
   void PassThrough(const std::string& why);
+  void RamToken(const Token& token);
   void PageToken(const Token& token);
-  void TakePage(uint64_t page, bool zero);
-  void Frame(uint8_t type, size_t count);
+  void Frame(uint8_t type, const uint8_t* body, size_t count);
+  void FrameWritten();
   void Accept();
   void ReadQemu();
-  void SeekEnd();
   void EndRam();
+  void SendUnframed();
+  void SeekEnd();
   bool MayRead();
   void Fail(const std::string& message);
 
-  std::shared_ptr<Region> shadow_;
   const std::string listen_path_;
-  const uint64_t backlog_pages_max_;
+  const BlockChoice choice_;
   int listen_fd_ = -1;
   Peer qemu_;
   Peer control_;
-  std::vector<uint8_t> piece_;
+  std::atomic<bool> reading_{true};
+  std::atomic<bool> awaits_carried_{false};
+  std::mutex queue_mutex_;  // for other threads, which read `queue_` while the relay's sets it
+  std::shared_ptr<PageQueue> queue_;
 
   // State that only the relay thread touches.
   StreamParser parser_;
   StreamWriter writer_;
   Mode mode_ = Mode::kUndecided;
-  bool ram_ended_ = false;
-  bool held_ = false;  // the device state is held back until Release
   bool qemu_ended_ = false;
   bool seeks_end_ = true;
-  std::vector<uint8_t> devices_;       // the bytes after RAM, kept while SeekEnd is searching
-  std::vector<uint64_t> first_pages_;  // each RAM block's first page in the shadow
-  PageSet ever_;                       // pages of the shadow that were ever written
-  uint64_t page_ = 0;                  // the page that is being written
-  size_t page_bytes_ = 0;
-  bool in_page_ = false;
-
-  std::mutex mutex_;  // guards the fields below
-  PageSet dirty_;
-  uint64_t dirty_with_bytes_ = 0;
-  SourceCounters counters_;
-  bool told_dirty_ = false;
-  bool told_enough_ = false;
-  bool reading_ = true;
-  bool released_ = false;
-  uint64_t last_sequence_ = 0;
-  uint32_t rounds_ended_ = 0;
-  uint32_t rounds_told_ = 0;
+  std::vector<uint8_t> devices_;  // the bytes after RAM, kept while SeekEnd is searching
+  // Each block's first page in the queue. Empty for a block that stays in the control stream.
+  std::vector<std::optional<uint32_t>> first_pages_;
+  // The start of a section that has no record for the control stream yet, and may never get one.
+  std::optional<Token> unwritten_section_;
+  // What QEMU's socket is read into. Its first page is spare, for a page that two reads split.
+  PageQueue::Buffer buffer_;
+  std::vector<PageQueue::Page> read_pages_;
+  std::optional<uint32_t> page_;  // the page whose bytes come next
+  std::vector<uint8_t> split_page_;
 };
 
 }  // namespace dwcp::qemu

@@ -41,8 +41,6 @@ export interface AgentOptions {
   readonly vms: (host: SimHost) => VmPorts;
   /** Default: QEMU has no faults. */
   readonly allowsQemuFault: AllowsFault;
-  /** Agents treat each VM as too large to stage on a raw link. Default false. */
-  readonly hasLargeVms?: boolean;
   /** With `off`, all hosts trust the network. Default `on`. */
   readonly encryption?: 'on' | 'off';
   /** Pages may arrive while a destination QEMU starts. */

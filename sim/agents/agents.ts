@@ -92,7 +92,6 @@ export class SimAgents {
       log: this.log,
       nextInstance: 1,
       allowsQemuFault: this.#options.allowsQemuFault,
-      hasLargeVms: this.#options.hasLargeVms === true,
       fillsEarly: this.#options.fillsEarly,
       hashes,
       held: (process, page) => this.#held(process, page),

@@ -25,8 +25,6 @@ export interface MigrationOptions extends Partial<AgentOptions> {
    * with neither a local disk nor shared RAM. Default false; `drawn` is every second of those.
    */
   readonly hasTrustedNetwork?: boolean | 'drawn';
-  /** As `hasLargeVms`, in worlds with neither a local disk nor shared RAM. Default false. */
-  readonly hasLargeRam?: boolean | 'drawn';
   /** QEMU and its monitor misbehave until the healing. Default false. */
   readonly hasQemuFaults?: boolean;
   /** Some migrations of a QEMU without a local disk are throttled and end by post-copy. Default false. */

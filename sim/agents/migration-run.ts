@@ -109,7 +109,6 @@ export class MigrationRun {
       failsRecord,
       allowsQemuFault,
       encryption,
-      hasLargeVms: mayTrust && has('large RAM', options.hasLargeRam),
       ...options,
       onStarted,
     });

@@ -21,10 +21,6 @@ export function judgeReceipt(world: World, outcome: Outcome<MigrationReceipt>): 
     carried.endsWith('over a dedicated connection'),
   );
   world.sometimes('a QEMU arrived after its copy started over', carried.includes('started over'));
-  world.sometimes(
-    'a QEMU started over to be compressed',
-    carried.endsWith('over, because the link compresses'),
-  );
   world.sometimes('a QEMU arrived by post-copy', receipt?.postcopy === true);
   world.sometimes('memory was compared', receipt?.verified === true);
   world.sometimes('a disk was compared', receipt?.disks[0]?.verified === true);

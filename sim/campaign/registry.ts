@@ -15,7 +15,6 @@ export const EVERY_GUEST = {
   hasDisk: 'drawn',
   hasSharedRam: 'drawn',
   hasTrustedNetwork: 'drawn',
-  hasLargeRam: 'drawn',
   hasBadRecords: true,
   hasQemuFaults: true,
   hasPostcopy: true,

@@ -37,8 +37,6 @@ export interface GuestWorld {
   readonly missing: (process: GuestProcess, page: number) => void;
   /** Default: no faults of QEMU. */
   readonly allowsQemuFault?: AllowsFault;
-  /** Agents treat each VM as too large to stage on a raw link. Default false. */
-  readonly hasLargeVms?: boolean;
   /** Pages may arrive while a destination QEMU starts. Default false. */
   readonly fillsEarly?: boolean;
 }

@@ -121,7 +121,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
         'a chunk was encrypted again',
         'a key followed another',
       ],
-      ...['a replayed frame ended its stream', 'a destination QEMU was fed again'],
+      ...['a replayed frame ended its stream', 'a destination QEMU died with its pages'],
       ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasDisk && change.hasSharedRam ? DIRECT_DISK_PROBES : []),

@@ -1,7 +1,6 @@
 /**
  * Computes the memory that this host can give to another VM. The kernel's "available" figure is too
- * high, because VMs take RAM only on first touch and staging buffers fill gradually. Trusting it
- * would get a VM OOM-killed.
+ * high, because VMs take RAM only on first touch. Trusting it would get a VM OOM-killed.
  */
 import { DwcpError } from '../util/errors.ts';
 import { formatBytes } from '../util/units.ts';
@@ -11,8 +10,8 @@ import type { RamPart } from './vmm/ram-arguments.ts';
 let reservedBytes = 0;
 
 /**
- * Reserves memory for a staging buffer or for a VM that has not started yet. Returns an idempotent
- * function that ends the reservation.
+ * Reserves memory for a VM that has not started yet. Returns an idempotent function that ends
+ * the reservation.
  */
 export function reserveMemory(bytes: number): () => void {
   let held = bytes;

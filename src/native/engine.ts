@@ -130,7 +130,6 @@ export interface NativeEngine {
    */
   revokePages(transfer: number): boolean;
   sendBatch(transfer: number, pages: PageSet): HandleOrErrno;
-  lastSequence(transfer: number): number | null;
   /**
    * Whether the chunk with this sequence number has been written to the destination's memory. Null
    * once the transfer is closed.

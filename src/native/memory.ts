@@ -53,7 +53,6 @@ export interface MemoryAddon {
   ) => Required<DirtyTracker>;
   createRegion(name: string, sizeBytes: number, hugePageBytes: number): NativeRegion;
   createTransparentRegion(name: string, sizeBytes: number): NativeRegion;
-  createScratchRegion(sizeBytes: number): NativeRegion;
   mapRegion(fd: number, sizeBytes: number, offsetBytes: number): NativeRegion;
   joinRegions(fdsAndSizes: readonly number[], isCoarse: boolean): NativeRegion;
   addHoles(fd: number, firstPage: number, pageCount: number, set: PageSet): void;
@@ -116,11 +115,6 @@ export function createTransparentRegion(
   options: Omit<CreateRegionOptions, 'hugePageBytes'>,
 ): NativeRegion {
   return coded(() => addon.createTransparentRegion(options.name, options.sizeBytes));
-}
-
-/** Creates anonymous private memory, in huge pages if the kernel provides them. */
-export function createScratchRegion(sizeBytes: number): NativeRegion {
-  return coded(() => addon.createScratchRegion(sizeBytes));
 }
 
 /** Maps part of a file as a region. `fd` is duplicated, so the caller still closes its own. */

@@ -1,18 +1,18 @@
 /**
  * Native parsing of QEMU's migration stream. JavaScript sees page numbers, but never page contents.
  */
-import type { DigestKey, PageSet, Region } from '../ports/memory.ts';
+import type { DigestKey } from '../ports/memory.ts';
 import { addon, coded } from './addon.ts';
-import { keyBytes } from './memory.ts';
+import { keyBytes, type NativeRegion } from './memory.ts';
 
 export interface QemuAddon {
   qemuRoundTrip(bytes: Uint8Array, pieceBytes: number, multifd: boolean): QemuStreamAccount;
   readonly QemuSource: new (
     onEvents: (events: readonly QemuSourceEvent[]) => void,
-    shadow: Region,
     listenPath: string,
     controlPath: string,
-    backlogBytes: number,
+    blockBytesMin: number,
+    firstBlocks: readonly string[],
   ) => NativeQemuSource;
   readonly DeviceGate: new (
     onEvents: (events: readonly DeviceGateEvent[]) => void,
@@ -21,12 +21,13 @@ export interface QemuAddon {
   ) => NativeDeviceGate;
   readonly QemuTarget: new (
     onEvents: (events: readonly QemuTargetEvent[]) => void,
-    staging: Region,
     listenPath: string,
     qemuPath: string,
-    digestKey: Uint8Array | null,
+    pid: number,
     ramPages: number,
+    digestKey: Uint8Array | null,
   ) => NativeQemuTarget;
+  openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion;
 }
 
 /** The counts from parsing a stream, and the stream's bytes after serialising it again. */
@@ -52,155 +53,121 @@ export function qemuRoundTrip(
   return addon.qemuRoundTrip(bytes, pieceBytes, connection === 'multifd');
 }
 
+/** Part of another process's memory, as a region that the content cache can read. */
+export function openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion {
+  return coded(() => addon.openProcessRam(pid, address, sizeBytes));
+}
+
 export interface QemuSourceEvent {
   /**
    * The event types:
-   * - `pages`: the stream can be parsed, and its pages are extracted.
+   * - `pages`: the stream can be parsed, and its pages are waiting to be sent.
    * - `passThrough`: the stream is forwarded unchanged.
-   * - `dirty`: there are pages to take.
-   * - `ramEnded`: no more pages will come.
+   * - `carried`: the answer to `awaitCarried`.
    * - `written`: the whole stream is written. Not every QEMU's stream produces this event.
    * - `failed`: the stream became unparsable after pages had already been taken.
    */
-  readonly type: 'pages' | 'passThrough' | 'dirty' | 'ramEnded' | 'written' | 'failed';
+  readonly type: 'pages' | 'passThrough' | 'carried' | 'written' | 'failed';
   readonly message: string;
 }
 
 export interface NativeQemuSource {
   /**
-   * Adds the pages that are waiting to be sent to `pages`, stops counting them as waiting, and
-   * returns their number.
+   * The region to pass to `sendPages`, which then sends each page as QEMU writes it. Null before the
+   * event `pages`.
    */
-  takeDirty(pages: PageSet): number;
+  pages(): NativeRegion | null;
   /** While reading is off, QEMU blocks on writing its stream, but its guest keeps running. */
   setReading(reading: boolean): void;
-  /** Tells the destination that a pre-copy round has ended. */
-  endRound(): void;
-  /**
-   * Lets QEMU's device state be sent; call it after taking the last dirty page. The destination
-   * holds the device state back until it has written all chunks of pages up to `lastSequence`. Pass
-   * 0 if they are already written.
-   */
-  release(lastSequence: number): void;
-  counters(): QemuSourceCounters | null;
+  /** Asks for the event `carried`, once the destination has every page that was read. */
+  awaitCarried(): void;
   close(): void;
 }
 
-export interface QemuSourceCounters {
-  /** The page records in QEMU's stream: those with data, and those for zero pages. */
-  readonly pages: number;
-  readonly zeroPages: number;
-  /** The zero pages that never held data. These pages are not sent. */
-  readonly stillZeroPages: number;
-  readonly dirtyPages: number;
-  /** The number of pages in the shadow, the agent's copy of the guest's RAM. */
-  readonly shadowPages: number;
-}
-
 export interface QemuSourceOptions {
-  readonly shadow: Region;
   /** The socket that QEMU will connect to. */
   readonly listenPath: string;
-  /**
-   * The Unix socket through which everything in QEMU's stream other than RAM pages is passed on, to
-   * be sent to the destination as plain bytes.
-   */
+  /** The socket that takes the rest of QEMU's stream, to be sent to the destination as bytes. */
   readonly controlPath: string;
-  /** Reading from QEMU pauses while this many bytes of pages wait to be taken. */
-  readonly backlogBytes: number;
+  /** The pages of smaller RAM blocks stay in the stream. */
+  readonly blockBytesMin: number;
+  /** The blocks whose pages are numbered first, whatever their size. */
+  readonly firstBlocks: readonly string[];
 }
 
 export function openQemuSource(
-  options: QemuSourceOptions,
+  { listenPath, controlPath, blockBytesMin, firstBlocks }: QemuSourceOptions,
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
-  const { shadow, listenPath, controlPath, backlogBytes } = options;
   const onEvents = (events: readonly QemuSourceEvent[]): void => events.forEach(onEvent);
-  return coded(() => new addon.QemuSource(onEvents, shadow, listenPath, controlPath, backlogBytes));
+  return coded(
+    () => new addon.QemuSource(onEvents, listenPath, controlPath, blockBytesMin, firstBlocks),
+  );
 }
 
 export interface QemuTargetEvent {
   /**
    * The event types:
-   * - `round`: a round of pages ended at the source.
-   * - `fed`: QEMU has read the pages that it was given.
-   * - `ramEnded`: the last `feed` is due once chunk `lastSequence` is written.
-   * - `lost`: QEMU is gone, and may be replaced.
-   * - `replaced`: the new QEMU is connected and has received nothing yet.
+   * - `passThrough`, `dedicated`: the stream comes unchanged, through the link or over the
+   *   connection from `takeConnection`.
+   * - `pages`: QEMU's RAM blocks are found, and can take the pages.
+   * - `ramEnded`: `finish` is due once chunk `lastSequence` is written.
+   * - `lost`: QEMU is gone before the end of the RAM.
+   * - `unplaced`: pages could not be written into QEMU's memory.
    * - `failed`: the source's stream is malformed.
-   * - `dedicated`: the stream comes over the connection from `takeConnection`.
-   * - `unplaced`: its pages could not be written into QEMU's memory.
    */
   readonly type:
-    | 'pages'
     | 'passThrough'
-    | 'round'
-    | 'fed'
+    | 'dedicated'
+    | 'pages'
     | 'ramEnded'
     | 'lost'
-    | 'replaced'
-    | 'dedicated'
     | 'unplaced'
     | 'failed';
   readonly message: string;
 }
 
 export interface NativeQemuTarget {
-  /**
-   * Sends QEMU `pages` from the staging region, and `zeros` as zero pages. With `last`, the device
-   * state follows.
-   */
-  feed(pages: PageSet, zeros: PageSet, last: boolean): void;
-  /** Switches to a new QEMU that listens on `qemuPath`; see {@link giveQemu}. */
-  replace(qemuPath: string): void;
+  /** The RAM blocks whose pages come separately, as one region. Null before the event `pages`. */
+  ram(): { readonly region: NativeRegion; readonly blockBytes: readonly number[] } | null;
+  /** The sequence number of the last chunk of pages. Valid after the event `ramEnded`. */
+  lastSequence(): number;
+  /** Ends all writes to QEMU's memory, and gives QEMU the device state. */
+  finish(): void;
+  /** See {@link giveQemu}. */
+  replace(qemuPath: string, pid: number): boolean;
   /**
    * Reads the source QEMU's stream from a copy of the socket `fd`, if it comes that way. The pages
    * of the RAM block that has `ramPages` pages are written straight to `address` in process `pid`.
    */
   takeConnection(fd: number, pid: number, address: bigint, ramPages: number): void;
-  /** Writes the pages of a stream that passes unparsed through the link in the same way. */
-  allowPlacing(pid: number, address: bigint, ramPages: number): void;
-  counters(): QemuTargetCounters | null;
   /**
-   * Returns the page digests of the RAM block that has `ramPages` pages, as the block was written
-   * to QEMU. A page that was never written has a digest of all ones. Null before the last page,
-   * after `close`, and if the stream could not be parsed or has no single block of that size.
+   * The page digests of the main RAM, as an unchanged stream gave it to QEMU. A page that was never
+   * written has a digest of all ones. Null before the last page, after `close`, and if the stream
+   * could not be parsed or has no single block of `ramPages` pages.
    */
-  fed(ramPages: number): Uint8Array | null;
+  fed(): Uint8Array | null;
   close(): void;
 }
 
-export interface QemuTargetCounters {
-  /** The number of pages of the guest's RAM; 0 until it is known. */
-  readonly pages: number;
-  readonly fedPages: number;
-  readonly fedZeroPages: number;
-  readonly queuedPages: number;
-  readonly queuedZeroPages: number;
-  readonly busyUs: number;
-  /** The sequence number of the last chunk of pages. Valid once the `ramEnded` event has come. */
-  readonly lastSequence: number;
-}
-
 export interface QemuTargetOptions {
-  readonly staging: Region;
-  /**
-   * The Unix socket on which everything in the source QEMU's stream other than RAM pages arrives.
-   */
+  /** The socket on which the source's stream arrives. */
   readonly listenPath: string;
   /** The socket on which QEMU waits for its migration. */
   readonly qemuPath: string;
+  /** QEMU's process. Null if the source may not send pages separately. */
+  readonly pid: number | null;
+  /** The size of the guest's main RAM. */
+  readonly ramPages: number;
   readonly digestKey: DigestKey;
-  /**
-   * If the stream is forwarded to QEMU unchanged: the size in pages of the RAM block whose digests
-   * are computed on the way. If absent, none are computed.
-   */
-  readonly ramPages?: number;
 }
 
-/** Switches `target` to a new QEMU. Throws if none listens on `qemuPath`. */
-export function giveQemu(target: NativeQemuTarget, qemuPath: string): void {
-  coded(() => target.replace(qemuPath));
+/**
+ * Switches `target` to a new QEMU. Returns false if the stream has begun, and throws if no QEMU
+ * listens at `qemuPath`.
+ */
+export function giveQemu(target: NativeQemuTarget, qemuPath: string, pid: number | null): boolean {
+  return coded(() => target.replace(qemuPath, pid ?? 0));
 }
 
 /** Lets `target` read the stream from the socket `fd`, and write its pages into QEMU's `ram`. */
@@ -212,16 +179,14 @@ export function giveConnection(
   coded(() => target.takeConnection(fd, ram.pid, ram.address, ram.memoryBytes / 4096));
 }
 
+/** Throws if no QEMU listens at `qemuPath`. */
 export function openQemuTarget(
-  options: QemuTargetOptions,
+  { listenPath, qemuPath, pid, ramPages, digestKey }: QemuTargetOptions,
   onEvent: (event: QemuTargetEvent) => void,
 ): NativeQemuTarget {
-  const { staging, listenPath, qemuPath, digestKey, ramPages = 0 } = options;
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
-  return coded(
-    () =>
-      new addon.QemuTarget(onEvents, staging, listenPath, qemuPath, keyBytes(digestKey), ramPages),
-  );
+  const key = keyBytes(digestKey);
+  return coded(() => new addon.QemuTarget(onEvents, listenPath, qemuPath, pid ?? 0, ramPages, key));
 }
 
 export interface DeviceGateEvent {

@@ -210,11 +210,6 @@ export interface OutgoingOptions extends TransferName, StreamSourceOptions {
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
   readonly profile: TransferProfile;
-  /**
-   * Memory is compared after the VM resumes at the destination, which must therefore digest pages
-   * as it writes them; default false.
-   */
-  readonly comparesAfter?: boolean;
   /** The VM may be throttled so that the migration converges; default false. */
   readonly mayThrottle?: boolean;
   readonly onFailure: (error: DwcpError) => void;

@@ -9,6 +9,7 @@
  */
 import type { DwcpError, Outcome } from '../util/errors.ts';
 import type { ContentCacheCounters } from './content-cache.ts';
+import type { Region } from './memory.ts';
 import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
 import type { HostPort, RefusedConnections } from './transport/control.ts';
 import type { DedicatedConnection, DedicatedConnections } from './transport/dedicated.ts';
@@ -216,6 +217,8 @@ export interface BulkLink {
   lanes(): BulkLinkLanes;
   sendPages(options: PageSendOptions, listener: (event: SendEvent) => void): PageSender;
   receivePages(options: PageReceiveOptions, listener: (event: ReceiveEvent) => void): PageReceiver;
+  /** Stores a region's pages in this host's content cache. Without a cache, `open` is not called. */
+  cache?(open: () => Region | null): void;
   sendBytes(options: ByteSendOptions, listener: (event: ByteSendEvent) => void): ByteSender;
   receiveBytes(
     options: ByteReceiveOptions,

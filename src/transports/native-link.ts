@@ -210,13 +210,18 @@ export class NativeBulkLink implements BulkLink {
             : transferClosed();
         setImmediate(() => fail(error));
       },
-      lastSequence: () => this.#engine.lastSequence(handle),
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
         this.#keep(region, last.ackedBytes);
       },
     };
+  }
+
+  cache(open: () => Region | null): void {
+    const region = this.#cache && open();
+    if (region) this.#keep(region, 1);
+    region?.close();
   }
 
   receivePages(options: PageReceiveOptions, listener: Listener<ReceiveEvent>): PageReceiver {

@@ -125,7 +125,6 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SendBatch>("sendBatch"),
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),
-                      InstanceMethod<&EngineWrap::LastSequence>("lastSequence"),
                       InstanceMethod<&EngineWrap::HasLanded>("hasLanded"),
                       InstanceMethod<&EngineWrap::Digests>("digests"),
                       InstanceMethod<&EngineWrap::TakeLanded>("takeLanded"),
@@ -423,7 +422,9 @@ void EngineWrap::CloseLink(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::SendPages(const Napi::CallbackInfo& info) {
-  std::shared_ptr<Region> region = RegionWrap::From(info[3]).region();
+  std::shared_ptr<Region> region = RegionWrap::From(info[3]).pages();
+  if (!region->mapped() && region->queue() == nullptr)
+    throw Napi::TypeError::New(info.Env(), "the region can only receive pages");
   PageDigester digester = DigesterOf(info[6]);
   Engine::Guard guard(engine_.get());
   Link* link = engine_->link(Int(info, 0));
@@ -540,14 +541,6 @@ Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
   Set(out, "localBytes", counters.local_bytes);
   Set(out, "wireBytes", counters.wire_bytes);
   return out;
-}
-
-// Returns null while some queued pages are not in a chunk yet, or if the transfer is closed.
-Napi::Value EngineWrap::LastSequence(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
-  const auto* sender = dynamic_cast<PageSender*>(engine_->sender(Int(info, 0)));
-  const auto seq = sender == nullptr ? std::nullopt : sender->LastSequence();
-  return seq ? Napi::Number::New(info.Env(), static_cast<double>(*seq)) : info.Env().Null();
 }
 
 // hasLanded(transfer, sequence): whether all pages of the chunks up to `sequence` are written to

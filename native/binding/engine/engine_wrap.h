@@ -53,7 +53,6 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value SendBatch(const Napi::CallbackInfo& info);
   Napi::Value SendCounters(const Napi::CallbackInfo& info);
   Napi::Value ReceiveCounters(const Napi::CallbackInfo& info);
-  Napi::Value LastSequence(const Napi::CallbackInfo& info);
   Napi::Value HasLanded(const Napi::CallbackInfo& info);
   Napi::Value Digests(const Napi::CallbackInfo& info);
   Napi::Value TakeLanded(const Napi::CallbackInfo& info);

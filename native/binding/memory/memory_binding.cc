@@ -39,13 +39,6 @@ Napi::Value CreateTransparent(const Napi::CallbackInfo& info) {
   });
 }
 
-Napi::Value CreateScratchRegion(const Napi::CallbackInfo& info) {
-  const double size_bytes = info[0].As<Napi::Number>().DoubleValue();
-  return WithNativeErrors(info.Env(), [&] {
-    return RegionWrap::New(info.Env(), Region::Scratch(static_cast<uint64_t>(size_bytes)));
-  });
-}
-
 Napi::Value MapRegion(const Napi::CallbackInfo& info) {
   const int fd = info[0].As<Napi::Number>();
   const double size_bytes = info[1].As<Napi::Number>().DoubleValue();
@@ -288,7 +281,6 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   TrackerWrap::Register(env, exports);
   exports.Set("createRegion", Napi::Function::New<CreateRegion>(env));
   exports.Set("createTransparentRegion", Napi::Function::New<CreateTransparent>(env));
-  exports.Set("createScratchRegion", Napi::Function::New<CreateScratchRegion>(env));
   exports.Set("mapRegion", Napi::Function::New<MapRegion>(env));
   exports.Set("joinRegions", Napi::Function::New<JoinRegions>(env));
   exports.Set("hashPages", Napi::Function::New<HashPages>(env));

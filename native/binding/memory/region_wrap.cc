@@ -46,8 +46,7 @@ RegionWrap& RegionWrap::From(const Napi::Value& value) {
 
 std::shared_ptr<Region> RegionWrap::region() const {
   std::shared_ptr<Region> region = pages();
-  if (!region->mapped())
-    throw Napi::TypeError::New(Env(), "the region is a disk image and is not mapped into memory");
+  if (!region->mapped()) throw Napi::TypeError::New(Env(), "the region is not mapped into memory");
   return region;
 }
 

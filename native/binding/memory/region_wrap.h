@@ -20,7 +20,7 @@ class RegionWrap : public Napi::ObjectWrap<RegionWrap> {
 
   // Throws when the region is closed. Work on other threads must keep the pointer.
   std::shared_ptr<Region> region() const;
-  // Like region(), but also accepts an unmapped region (a disk image), which can receive pages.
+  // Like region(), but also accepts an unmapped region, which only a transfer can use.
   std::shared_ptr<Region> pages() const;
 
  private:

@@ -68,26 +68,41 @@ uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool 
   uint32_t admitted = 0;
   std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
   for (uint64_t page = first; page < end; page++) {
-    if (!Admit(page, seq)) continue;
-    admitted++;
-    const bool is_first = digests_[page] == kNeverLanded;
+    const uint64_t start = page;
+    while (page < end && Admit(page, seq)) page++;
+    if (page == start) continue;
     if (zero) {
-      // Even reading an untouched page would make the kernel allocate and clear it.
-      if (!is_first || !starts_empty_) region_->Clear(page);
-      digests_.Set(page, digester_.of_zeros());
-      continue;
+      ClearRun(start, page);
+    } else {
+      WriteRun(start, page, source + (start - first) * kPageBytes);
     }
-    const uint8_t* bytes = source + (page - first) * kPageBytes;
-    if (is_first && region_->mapped()) {
+    admitted += static_cast<uint32_t>(page - start);
+  }
+  return admitted;
+}
+
+void PageReceiver::ClearRun(uint64_t first, uint64_t end) {
+  if (!starts_empty_) region_->Clear(first, end - first);
+  for (uint64_t page = first; page < end; page++) {
+    // Even reading an untouched page would make the kernel allocate and clear it.
+    if (starts_empty_ && digests_[page] != kNeverLanded) region_->Clear(page, 1);
+    digests_.Set(page, digester_.of_zeros());
+  }
+}
+
+void PageReceiver::WriteRun(uint64_t first, uint64_t end, const uint8_t* bytes) {
+  // Without a mapping each write is a system call, so the whole run goes at once.
+  if (!region_->mapped()) region_->Write(first, end - first, bytes);
+  for (uint64_t page = first; page < end; page++, bytes += kPageBytes) {
+    if (region_->mapped() && digests_[page] == kNeverLanded) {
       // The kernel clears a new page on this first touch, which leaves it in the cache. Stores that
       // bypass the cache would have to evict it first.
       std::memcpy(region_->page(page), bytes, kPageBytes);
-    } else {
-      region_->Write(page, bytes);
+    } else if (region_->mapped()) {
+      region_->Write(page, 1, bytes);
     }
     digests_.Set(page, digester_.Digest(bytes));
   }
-  return admitted;
 }
 
 PageReceiver::Landed PageReceiver::LandBuilt(uint64_t seq, uint64_t page, const uint8_t* built,
@@ -98,7 +113,7 @@ PageReceiver::Landed PageReceiver::LandBuilt(uint64_t seq, uint64_t page, const 
     return Landed::kMissing;
   }
   Admit(page, seq);
-  region_->Write(page, built);
+  region_->Write(page, 1, built);
   digests_.Set(page, digest);
   return Landed::kHere;
 }

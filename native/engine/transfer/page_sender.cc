@@ -46,12 +46,31 @@ PageSender::PageSender(Link* link, int handle, TransferName name, uint64_t windo
                        std::shared_ptr<Region> region, PageDigester digester)
     : Sender(link, handle, name, window_bytes),
       region_(std::move(region)),
+      queue_(region_->queue().get()),
       digester_(std::move(digester)),
-      batches_(region_->page_count()) {}
+      batches_(region_->page_count()) {
+  if (queue_ == nullptr) return;
+  queue_watch_ = BellWatch::Open(link->engine(), queue_->sender_bell(), [link] { link->Kick(); });
+  if (queue_watch_ == nullptr) Fail("ERR_DWCP_LIMIT", "the agent is out of file descriptors");
+}
 
 bool PageSender::Send(const PageSet& pages) {
+  DWCP_CHECK(queue_ == nullptr, "a queue makes its own batches");
   if (batches_.full()) return false;
   if (failed_) return true;
+  AddBatch(pages);
+  Advanced();
+  link_->Kick();
+  return true;
+}
+
+// The peer opens its end only when it knows the stream's RAM blocks, and its credit shows that.
+void PageSender::Refill() {
+  if (failed_ || batches_.full() || !batches_.all_in_chunks() || !core_.has_credit()) return;
+  if (const std::optional<PageSet> pages = queue_->Take(core_.next() - 1)) AddBatch(*pages);
+}
+
+void PageSender::AddBatch(const PageSet& pages) {
   const uint64_t streams = std::max<uint64_t>(1, link_->streams().size());
   const uint64_t share_pages =
       batches_.empty() && EncodesAhead()
@@ -69,19 +88,11 @@ bool PageSender::Send(const PageSet& pages) {
   }
   if (references_ != nullptr) references_->Queued(pages);
   batches_.Add(pages, share_pages, core_.next() - 1);
-  Advanced();
-  link_->Kick();
-  return true;
 }
 
 void PageSender::Tick(uint64_t now_us) {
   if (references_ == nullptr) return;
   references_->Tick(now_us, !failed_ && batches_.pending_pages() > 0, EncodesAhead());
-}
-
-std::optional<uint64_t> PageSender::LastSequence() const {
-  if (!batches_.all_in_chunks()) return std::nullopt;
-  return core_.next() - 1;
 }
 
 void PageSender::UsePolicy(const CodecPolicy& policy) {
@@ -95,7 +106,10 @@ CodecChooser& PageSender::chooser() const {
 }
 
 // A probe's result decides how the first chunk is encoded, and pages beside it would distort it.
-bool PageSender::HasWork() { return batches_.HasWork() && !link_->IsProbed(); }
+bool PageSender::HasWork() {
+  if (queue_ != nullptr) Refill();
+  return batches_.HasWork() && !link_->IsProbed();
+}
 
 bool PageSender::EncodesAhead() const { return chooser().policy().kind != CodecPolicy::Kind::kRaw; }
 
@@ -118,7 +132,7 @@ PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
 
 uint64_t PageSender::Advance(const Share& share, uint64_t page) const {
   const uint64_t next = share.After(page);
-  if (next < share.end && next != page + 1) PrefetchPage(region_->page(next));
+  if (next < share.end && next != page + 1) PrefetchPage(PageBytes(next));
   return next;
 }
 
@@ -163,18 +177,18 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
     MapWriter map(buffer->map());
     while (page < share.end && built.whole < raw_pages_max && !map.full()) {
       const uint64_t next = Advance(share, page);
-      if (IsZeroPage(region_->page(page))) {
+      if (IsZeroPage(PageBytes(page))) {
         if (sent) sent->Forget(page);
         map.Add(page, true);
         built.zero++;
-      } else if (may_skip && page != share.first && sent->IsUnchanged(page, region_->page(page))) {
+      } else if (may_skip && page != share.first && sent->IsUnchanged(page, PageBytes(page))) {
         // Skip a page that is unchanged since it was last sent. The first page is never skipped,
         // because a chunk must not be empty.
         unchanged++;
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
         // The guest goes on writing, so everything else reads this copy.
-        std::memcpy(copy, region_->page(page), kPageBytes);
+        std::memcpy(copy, PageBytes(page), kPageBytes);
         if (page_crcs != nullptr) page_crcs[built.whole] = CrcOfPage(copy);
         if (sent) sent->Note(page, copy);
         built.whole++;
@@ -237,8 +251,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const uint64_t baseline_bytes = digester_.keyed() ? chooser.policy().baseline_bytes : 0;
   if (baseline_bytes == 0) baselines_.reset();
   if (baseline_bytes > 0 && baselines_ == nullptr) {
-    baselines_ = std::make_shared<Baselines>(region_, baseline_bytes, digester_);
-    region_->SetKeeper(baselines_);
+    baselines_ = std::make_shared<Baselines>(page_count(), baseline_bytes, digester_);
   }
   const std::shared_ptr<Baselines> baselines = baselines_;
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
@@ -263,7 +276,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     while (page < share.end && !encoder->full()) {
       const uint64_t next = Advance(share, page);
       filter.At(page);
-      encoder->Add(page, region_->page(page));
+      encoder->Add(page, PageBytes(page));
       page = next;
     }
     built = encoder->Finish(trial, buffer->payload);
@@ -326,7 +339,9 @@ void PageSender::Released(const Buffer& buffer) {
 }
 
 void PageSender::Advanced() {
-  for (size_t landed = batches_.TakeLanded(core_.cumulative()); landed > 0; landed--) {
+  size_t landed = batches_.TakeLanded(core_.cumulative());
+  if (queue_ != nullptr) return queue_->Acknowledge(landed);
+  for (; landed > 0; landed--) {
     if (first_round_batches_ > 0) first_round_batches_--;
     link_->engine()->Emit(Event{"batchAcked", handle_, "", "", 0, {}, {}});
   }
@@ -342,7 +357,7 @@ void PageSender::Fail(const std::string& code, const std::string& message) {
 SendCounters PageSender::counters() const {
   SendCounters counters = counters_;
   counters.wire_bytes = wire_bytes_;
-  counters.pending_pages = batches_.pending_pages();
+  counters.pending_pages = batches_.pending_pages() + (queue_ ? queue_->waiting_pages() : 0);
   counters.baseline_bytes = baselines_ == nullptr ? 0 : baselines_->bytes();
   if (references_ != nullptr) {
     counters.indexed_bytes = references_->indexed_bytes();

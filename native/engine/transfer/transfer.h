@@ -17,11 +17,13 @@
 #include "core/page_batches.h"
 #include "core/refusal_log.h"
 #include "crypto/link_keys.h"
+#include "engine/bell_watch.h"
 #include "engine/pollable.h"
 #include "engine/transfer/sent_references.h"
 #include "engine/transfer/staging.h"
 #include "engine/transfer/transfer_name.h"
 #include "memory/page_digests.h"
+#include "memory/page_queue.h"
 #include "memory/page_set.h"
 #include "memory/region.h"
 #include "memory/tracking/sent_pages.h"
@@ -29,7 +31,6 @@
 namespace dwcp {
 
 class Link;
-class LocalSocket;
 class Stream;
 
 struct SendCounters {
@@ -146,8 +147,6 @@ class PageSender final : public Sender {
   void AllowZeroCopy();
   // Queues a batch of pages. Returns false if too many batches are queued.
   bool Send(const PageSet& pages);
-  // The sequence of the last chunk, once every queued page is in a chunk. Empty until then.
-  std::optional<uint64_t> LastSequence() const;
   void Fail(const std::string& code, const std::string& message) override;
   SendCounters counters() const override;
   uint64_t page_count() const { return region_->page_count(); }
@@ -161,6 +160,12 @@ class PageSender final : public Sender {
  private:
   using Share = PageBatches::Share;
   bool sends_pages() const override { return true; }
+  void AddBatch(const PageSet& pages);
+  // Takes the next batch from the region's queue, once the last one is in chunks.
+  void Refill();
+  const uint8_t* PageBytes(uint64_t page) const {
+    return queue_ == nullptr ? region_->page(page) : queue_->page(page);
+  }
   bool HasWork() override;
   bool EncodesAhead() const override;
   void Heard(const AckState& ack) override { batches_.Told(ack.refused); }
@@ -185,6 +190,8 @@ class PageSender final : public Sender {
   bool AwaitsContent();
 
   std::shared_ptr<Region> region_;
+  PageQueue* const queue_;  // the region's; null if the caller sends the batches
+  std::unique_ptr<BellWatch> queue_watch_;
   const PageDigester digester_;
   uint64_t content_since_us_ = 0;  // when the wait for the cache summary began
   bool content_settled_ = false;
@@ -269,7 +276,6 @@ class PageReceiver final : public Receiver {
  public:
   PageReceiver(Link* link, int handle, TransferName name, uint64_t window_bytes,
                std::shared_ptr<Region> region, PageDigester digester);
-  ~PageReceiver() override;
   void Tick(uint64_t now_us) override;
   bool takes_pages() const override { return true; }
   // Allows zero-copy writes into the region, if the link and the device support them.
@@ -304,6 +310,9 @@ class PageReceiver final : public Receiver {
   // Writes the consecutive pages [first, end), which must share one lock (see StripeOf). Skips
   // pages that already have a newer version, and returns the number written.
   uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source);
+  // These two require the pages' lock.
+  void ClearRun(uint64_t first, uint64_t end);
+  void WriteRun(uint64_t first, uint64_t end, const uint8_t* bytes);
   // Verifies consecutive pages that a zero-copy chunk has already written. Pages that fail the
   // check are added to `missing`, to be resent.
   uint32_t TakeWritten(uint64_t seq, uint64_t first, uint64_t end, const uint8_t* records,
@@ -340,9 +349,9 @@ class PageReceiver final : public Receiver {
   void Wait(Arrival chunk);
   void OnBell();
 
-  struct Bell;
+  // Reading threads share the bell, because they may outlive the engine.
   std::shared_ptr<const Bell> bell_;
-  std::unique_ptr<LocalSocket> bell_watch_;
+  std::unique_ptr<BellWatch> bell_watch_;
   std::deque<Arrival> waiting_;
   size_t waiting_pages_ = 0;
   std::shared_ptr<Region> region_;

@@ -1,11 +1,6 @@
 // The part of PageReceiver for chunks that refer to shared storage. Such a chunk stays
 // unacknowledged until other threads have read its pages, or until it times out. Later chunks are
 // written meanwhile, and the pages' versions keep the order.
-#include <fcntl.h>
-#include <sys/epoll.h>
-#include <sys/eventfd.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -22,32 +17,14 @@ constexpr size_t kWaitingPagesMax = 2 * kNamedPagesMax;
 
 }  // namespace
 
-// Wakes the I/O thread. Reading threads share it, because they may outlive the engine.
-struct PageReceiver::Bell {
-  ~Bell() {
-    if (fd >= 0) close(fd);
-  }
-  void Ring() const { eventfd_write(fd, 1); }
-  const int fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-};
-
-PageReceiver::~PageReceiver() {
-  if (bell_watch_ == nullptr) return;
-  bell_watch_->Shut();
-  link_->engine()->first_loop()->Bury(std::move(bell_watch_));
-}
-
 std::shared_ptr<StorageReader> PageReceiver::Storage() {
   std::shared_ptr<StorageReader> storage = link_->content().StorageReaderOf(name_);
   if (storage == nullptr || waiting_pages_ > kWaitingPagesMax) return nullptr;
   if (bell_ != nullptr) return storage;
   auto bell = std::make_shared<Bell>();
-  const int watched = fcntl(bell->fd, F_DUPFD_CLOEXEC, 0);
-  if (watched < 0) return nullptr;
+  bell_watch_ = BellWatch::Open(link_->engine(), *bell, [this] { OnBell(); });
+  if (bell_watch_ == nullptr) return nullptr;
   bell_ = std::move(bell);
-  bell_watch_ = std::make_unique<LocalSocket>(
-      link_->engine(), watched, EPOLLIN, this,
-      [](void* self, uint32_t) { static_cast<PageReceiver*>(self)->OnBell(); });
   return storage;
 }
 
@@ -69,8 +46,6 @@ void PageReceiver::Tick(uint64_t now_us) {
 }
 
 void PageReceiver::OnBell() {
-  eventfd_t rings;
-  eventfd_read(bell_->fd, &rings);
   const uint64_t now_us = Engine::NowUs();
   const auto due = std::find_if(waiting_.begin(), waiting_.end(), [now_us](const Arrival& chunk) {
     return chunk.read->is_done() || chunk.deadline_us <= now_us;

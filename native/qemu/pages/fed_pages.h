@@ -1,17 +1,15 @@
-// The digest of each page as it was last given to the destination QEMU. Verification uses these and
-// not QEMU's memory, because loading device state writes to it (kvmclock's wall clock, for
-// example).
+// The digest of each page of the guest's main RAM, as an unchanged stream last gave it to the
+// destination QEMU. Verification uses these and not QEMU's memory, because loading device state
+// writes to it (kvmclock's wall clock, for example).
 #pragma once
 #include <atomic>
 #include <cstdint>
-#include <vector>
 
 #include "memory/page_digests.h"
 
 namespace dwcp::qemu {
 
-// Pages are numbered through all RAM blocks, in the order of the stream. One thread writes, and
-// any thread may call CopyRam.
+// One thread writes. Any thread may read the digests once they are complete.
 class FedPages {
  public:
   FedPages(PageDigester digester, uint64_t page_count)
@@ -20,19 +18,14 @@ class FedPages {
   uint64_t page_count() const { return digests_.size(); }
   void Note(uint64_t page, const uint8_t* bytes) { digests_.Set(page, digester_.Digest(bytes)); }
   void NoteZeros(uint64_t page) { digests_.Set(page, digester_.of_zeros()); }
-  // Forgets all digests. Call it when the destination QEMU is replaced by a new one.
-  void Clear() { digests_.Clear(); }
-  // Call after the last page. `block_pages` is the size of each block; the sum fits page_count().
-  void End(std::vector<uint64_t> block_pages);
-
-  // Copies the digests of the guest's RAM, which is the only block of `ram_pages` pages. False
-  // before End, and when there is no such block or more than one.
-  bool CopyRam(uint64_t ram_pages, PageDigest* to) const;
+  // Call after the last page.
+  void End() { ended_ = true; }
+  // Null before End.
+  const PageDigests* digests() const { return ended_ ? &digests_ : nullptr; }
 
  private:
   const PageDigester digester_;
   PageDigests digests_;
-  std::vector<uint64_t> block_pages_;
   std::atomic<bool> ended_{false};
 };
 

@@ -18,7 +18,7 @@ void StreamTap::OnToken(const Token& token) {
       return;
     case TokenKind::kFooter:
       is_over_ = parser_.ram_ended();
-      if (is_over_ && ram_block_) fed_->End({ram_pages_});
+      if (is_over_ && ram_block_) fed_->End();
       return;
     // With these records, page contents cannot be read from the stream, so give up.
     case TokenKind::kGuestAddress:
@@ -46,8 +46,8 @@ void StreamTap::OnBytes(const uint8_t* bytes, size_t count) {
 }
 
 void StreamTap::AddBlock(const Token& token) {
-  if (token.value / kTargetPageBytes != ram_pages_) return;
-  is_over_ = ram_block_.has_value() || ram_pages_ > fed_->page_count();
+  if (token.value / kTargetPageBytes != fed_->page_count()) return;
+  is_over_ = ram_block_.has_value();
   ram_block_ = token.block;
 }
 

@@ -1,5 +1,5 @@
 // Parses a migration stream that is passed to QEMU unchanged, and records the digest of each page
-// of the guest's main RAM, which is the only block of `ram_pages` pages. Other blocks, such as
+// of the guest's main RAM, which is the only block of the size of `fed`. Other blocks, such as
 // memory modules, may have any size. If any page cannot be parsed, FedPages::End is never called,
 // and the digests are not used for verification.
 #pragma once
@@ -13,9 +13,7 @@ namespace dwcp::qemu {
 
 class StreamTap final : private TokenSink {
  public:
-  StreamTap(FedPages* fed, uint64_t ram_pages) : fed_(fed), ram_pages_(ram_pages), parser_(this) {
-    parser_.ReadUntilPostcopy();
-  }
+  explicit StreamTap(FedPages* fed) : fed_(fed), parser_(this) { parser_.ReadUntilPostcopy(); }
   void Feed(const uint8_t* bytes, size_t count) {
     if (!is_over_) parser_.Feed(bytes, count);
   }
@@ -26,7 +24,6 @@ class StreamTap final : private TokenSink {
   void AddBlock(const Token& token);
 
   FedPages* fed_;
-  const uint64_t ram_pages_;
   StreamParser parser_;
   bool is_over_ = false;
   std::optional<uint32_t> ram_block_;

@@ -1,10 +1,10 @@
 /**
- * The `Feeder` port for the QEMU model's migration stream; see `native/qemu/target.h`. If staging
- * is allowed, the RAM records can be replayed into a replacement QEMU.
+ * The `Feeder` port for the QEMU model's migration stream; see `native/qemu/target.h`. Pages
+ * stay in the stream here, but are lost with their QEMU as those in its memory are.
  */
 
 import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
-import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
+import type { Feeder, FeederOptions, Replacement } from '../../../src/ports/vmm/feeder.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
@@ -20,12 +20,11 @@ interface Socket {
 }
 
 export class SimFeeder implements Feeder {
+  readonly takesPages: boolean;
   readonly #guests: HostGuests;
   readonly #options: FeederOptions;
   readonly #receiver: ByteReceiver;
   readonly #records: Frame[] = [];
-  /** How many of the records the current QEMU has been given. */
-  #fedCount = 0;
   #source: Socket | null = null;
   /** Null while waiting for a replacement QEMU. */
   #qemu: Socket | null;
@@ -41,6 +40,8 @@ export class SimFeeder implements Feeder {
     const connectPath = `${options.qemuPath}.c`;
     this.#guests = guests;
     this.#options = options;
+    this.takesPages =
+      !options.incoming.mayPostcopy && !guests.host.world.buggify('a destination takes no pages');
     const qemu = this.#connect(options.qemuPath);
     this.#qemu = qemu;
     guests.sockets.listen(connectPath, 'agent', (end) => {
@@ -58,7 +59,7 @@ export class SimFeeder implements Feeder {
   }
 
   get isRepeatable(): boolean {
-    const isKept = (this.#options.mayStage && !this.#isDedicated) || this.#records.length === 0;
+    const isKept = (this.takesPages && !this.#isDedicated) || this.#records.length === 0;
     return !this.#isClosed && isKept && !this.#hasRamEnded;
   }
 
@@ -74,14 +75,16 @@ export class SimFeeder implements Feeder {
     this.#options.incoming.onReturn(bytes);
   }
 
-  replace(qemuPath: string): void {
+  replace(qemuPath: string): Replacement {
     this.#dropConnection();
     this.#qemu?.end.close();
     this.#qemu = null;
+    const startsOver = this.#records.length > 0;
+    this.#guests.host.world.sometimes('a destination QEMU died with its pages', startsOver);
+    if (startsOver) return 'startsOver';
     this.#qemu = this.#connect(qemuPath);
-    this.#guests.host.world.sometimes('a destination QEMU was fed again', this.#fedCount > 1);
-    this.#fedCount = 0;
     this.#pump();
+    return 'continues';
   }
 
   fedDigests(): ReturnType<Feeder['fedDigests']> {
@@ -116,11 +119,14 @@ export class SimFeeder implements Feeder {
 
   #pump(): void {
     const [source, qemu] = [this.#source, this.#qemu];
-    if (source === null || qemu === null || this.#isClosed) return;
+    if (source === null || this.#isClosed) return;
+    // Once the stream has begun, what comes for a dead QEMU is dropped.
+    if (qemu === null && this.#records.length > 0) source.end.read(source.end.unreadBytes);
+    if (qemu === null) return;
     if (qemu.end.unreadBytes > 0) source.channel.write(qemu.end.read(qemu.end.unreadBytes));
     if (qemu.end.isAtEnd) return this.#lose(qemu, source);
-    for (qemu.channel.flush(); !qemu.channel.isBlocked; this.#fedCount += 1) {
-      const next = this.#records[this.#fedCount] ?? this.#read(source);
+    for (qemu.channel.flush(); !qemu.channel.isBlocked; ) {
+      const next = this.#read(source);
       if (next === null) return source.end.isAtEnd ? qemu.end.end() : undefined;
       qemu.channel.write(record(next.type, next.value, next.body));
     }

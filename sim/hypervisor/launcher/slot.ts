@@ -99,7 +99,6 @@ export class SimSlot implements DestinationSlot {
       guest: simQemuGuest(guests, qemu),
       streamPath: `${qemu.reference.socketPath}-incoming`,
       hasSharedRam: this.#ram !== null,
-      hasRoomToStage: !world.buggify('a destination has no room to stage'),
       connectNetworks: (connected) => guests.answer(connected, () => succeeded(undefined)),
     };
   }

@@ -138,7 +138,6 @@ export class LibvirtMachine {
         const path = `/run/dwcp/stream-${this.#sockets}`;
         return { path, uri: `unix://${path}`, remove: () => {} };
       },
-      hasRoomToStage: () => !guests.host.world.buggify('a host has no room to stage a domain'),
       openPageCarrier: (options) => pageCarrier(guests, null, options),
       openDigests: ({ pid }, key, done) => {
         const process = new SimQemuProcess(guests, this.qemu(pid));

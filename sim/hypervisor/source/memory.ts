@@ -15,7 +15,6 @@ import type { SimQemu } from '../qemu/qemu.ts';
 import { trackWritesInSlices } from '../write-tracker.ts';
 
 const CARRIED_US = [10, 5_000] as const;
-const LOAD_MS = [1, 400] as const;
 
 export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): SourceMemory {
   const { qemu } = process;
@@ -33,9 +32,6 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
           close: () => {},
         }),
       ),
-    hasRoomToStage: () => !guests.host.world.buggify('a source has no room to stage'),
-    isCostlyToStage: guests.world.hasLargeVms === true,
-    reserveStaging: () => () => {},
     openPageCarrier: (options) => pageCarrier(guests, qemu, options),
     shareKeptDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),
   };
@@ -58,8 +54,7 @@ function track(process: SimQemuProcess): TrackedRam {
 
 /**
  * The real carrier parses QEMU's stream in native code. This one forwards it unparsed, and mimics
- * what the state machines can observe: it notices the end of the stream, takes time to drain, and
- * reports the destination's backlog.
+ * what the state machines can observe: it notices the end of the stream, and takes time to drain.
  */
 export function pageCarrier(
   guests: HostGuests,
@@ -69,20 +64,10 @@ export function pageCarrier(
   const { world } = guests.host;
   const later = (run: () => void): void => guests.later(CARRIED_US, run);
   const whole = passThrough(options, later);
-  let loadMs = 0;
   if (qemu !== null) qemu.onWritten = options.onWritten;
-  world.sometimes("pages were staged outside QEMU's stream");
+  world.sometimes("pages were sent outside QEMU's stream");
   return {
     ...whole,
-    roundEnded: () => {
-      const lags = world.buggify('a destination QEMU lags behind');
-      loadMs = lags ? guests.host.random('guests').between(...LOAD_MS) : Math.floor(loadMs / 2);
-    },
-    loadMs: () => loadMs,
-    whenLoadIsKnown: (done) => {
-      world.sometimes("a round waited for its destination's backlog");
-      later(done);
-    },
     close: () => {
       if (qemu !== null) qemu.onWritten = () => {};
       whole.close();

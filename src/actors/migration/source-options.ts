@@ -3,7 +3,6 @@
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestDescription, OutgoingOptions } from '../../ports/hypervisor.ts';
 import type { SourceMove } from '../../protocols/migration/source/types.ts';
-import { mayCompareBefore } from '../../protocols/migration/source/verification.ts';
 import type { SourceResult } from '../../protocols/migration/source.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
 import type { Completion } from '../../util/errors.ts';
@@ -59,7 +58,6 @@ export function outgoingSettings(
     disks,
     mayThrottle: (asked?.throttlePercentMax ?? 0) > 0,
     mayPostcopy: terms.allowPostcopy,
-    comparesAfter: terms.verify === 'after' && !mayCompareBefore(options),
     profile: asked?.profile ?? 'v3',
     launch: JSON.parse(terms.launchJson) as GuestDescription['launch'],
   };

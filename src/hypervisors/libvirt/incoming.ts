@@ -33,7 +33,6 @@ import {
 import { formatXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { writeEndpoint } from '../../protocols/vmm/endpoint.ts';
 import { ReturnPath } from '../../protocols/vmm/return-path.ts';
-import { stagingBytes } from '../../protocols/vmm/staging.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
@@ -177,7 +176,6 @@ export class DomainIncoming implements IncomingGuest {
     { socket, memory, cookie, files, remarks }: Prepared,
   ) {
     const { streams } = domain.host;
-    const { memoryBytes } = options.description;
     this.reference = domain.reference;
     this.remarks = remarks;
     this.#domain = domain;
@@ -187,15 +185,14 @@ export class DomainIncoming implements IncomingGuest {
     this.#memory = memory;
     // Perform returns only once the source QEMU has heard that the VM is loaded.
     this.#returnPath.letGo();
-    const mayStage = streams.hasRoomToStage(memoryBytes);
     const onEvent = (event: ByteReceiveEvent): void => this.#carried(event);
     // A QEMU that drops its stream too early also exits, which is noticed.
-    const fed = { incoming: options, mayStage, qemuPath: socket.path, onEvent, onLost: () => {} };
+    const fed = { incoming: options, qemuPath: socket.path, onEvent, onLost: () => {} };
     this.#feeder = memory ? new DevicePipe(fed, socket.path) : streams.openFeeder(fed, domain.pid);
-    const staging = mayStage ? stagingBytes(memoryBytes) : null;
+    const takesPages = this.#feeder.takesPages === true;
     const offer = memory
       ? ({ path: 'direct', isEmpty: memory.wasEmpty, holdsPages: false } as const)
-      : ({ path: 'stream', stagingBytes: staging, reason: remarks.streamReason ?? null } as const);
+      : ({ path: 'stream', takesPages, reason: remarks.streamReason ?? null } as const);
     this.#disks = offerDisks(options, files);
     this.#disks.allow(files);
     this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: this.#disks.secrets }), cookie };

@@ -27,7 +27,6 @@ import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { fieldsOf, listOf, numberOf } from '../../protocols/vmm/answers.ts';
 import { readEndpoint } from '../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
-import { stagingBytes } from '../../protocols/vmm/staging.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
@@ -60,7 +59,7 @@ interface Opened {
   readonly cookie: Uint8Array;
   readonly socket: StreamSocket;
   readonly digests: MemoryDigests | null;
-  readonly isStaged: boolean;
+  readonly sendsPages: boolean;
   readonly files: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => Carrier;
 }
@@ -97,9 +96,10 @@ export class DomainOutgoing implements OutgoingMigration {
     const digests = ownCarrier
       ? null
       : yield* call<MemoryDigests>((done) => streams.openDigests(domain, options.digestKey, done));
-    const isStaged = ownCarrier === undefined && mayStage(domain, options);
+    const offer = readEndpoint(options.endpoint).memory;
+    const sendsPages = ownCarrier === undefined && offer.path === 'stream' && offer.takesPages;
     const openCarrier = (carried: CarrierOptions): Carrier => {
-      if (isStaged) return streams.openPageCarrier(carried, domain.memoryBytes, options.digestKey);
+      if (sendsPages) return streams.openPageCarrier(carried, domain, options.digestKey);
       return ownCarrier?.(carried) ?? passThrough(carried, later.bind(domain.host));
     };
     const socket = streams.newSocket(domain.id.name);
@@ -109,7 +109,7 @@ export class DomainOutgoing implements OutgoingMigration {
         cookie,
         socket,
         digests,
-        isStaged,
+        sendsPages,
         files,
         openCarrier,
       });
@@ -126,7 +126,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const offer = readEndpoint(options.endpoint).memory;
     const theirReason = offer.path === 'stream' ? offer.reason : null;
     this.memory = { dataPath: 'stream', reason: theirReason ?? vm.streamReason };
-    this.comparesBefore = !opened.isStaged;
+    this.comparesBefore = !opened.sendsPages;
     this.uncompared = opened.digests?.uncompared ?? null;
     this.#vm = vm;
     this.#options = options;
@@ -142,7 +142,11 @@ export class DomainOutgoing implements OutgoingMigration {
     const listenPath = opened.socket.path;
     // The end of QEMU's stream comes before Perform returns, and so is too early for the freeze.
     const carried = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
-    this.#carrier = opened.openCarrier({ ...carried, onFailure });
+    this.#carrier = opened.openCarrier({
+      ...carried,
+      ramBlocks: opened.digests?.blocks,
+      onFailure,
+    });
     this.#stopReferences = referToDisks(options, opened.files, domain.memoryBytes);
     opened.job.onLost = onFailure;
     this.#runner.listen();
@@ -264,21 +268,14 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'setReading':
         return this.#carrier.setReading(effect.isReading);
       case 'drain':
-        return this.#drain(effect.pageCount);
+        return this.#carrier.whenCarried(() => {
+          if (!this.#isClosed) this.#runner.send({ type: 'drained' });
+        });
       case 'throttle':
         return domain.throttle(effect, answer(effect.tag));
       case 'liftThrottle':
         return domain.liftThrottle();
     }
-  }
-
-  #drain(pageCount: number): void {
-    const carrier = this.#carrier;
-    carrier.whenCarried(() => {
-      if (this.#isClosed) return;
-      carrier.roundEnded(pageCount);
-      this.#runner.send({ type: 'drained', drained: { loadMs: carrier.loadMs() } });
-    });
   }
 }
 
@@ -320,10 +317,4 @@ function noteRunning(domain: Domain, wasRunning: boolean): void {
       `the note on the migration of "${domain.id.name}" is gone`,
     );
   domain.changeNote({ outgoing: { ...outgoing, wasRunning } });
-}
-
-function mayStage({ host, memoryBytes }: Domain, { endpoint }: OutgoingOptions): boolean {
-  const offer = readEndpoint(endpoint).memory;
-  const isOffered = offer.path === 'stream' && offer.stagingBytes === stagingBytes(memoryBytes);
-  return isOffered && host.streams.hasRoomToStage(memoryBytes);
 }

@@ -60,11 +60,5 @@ export function overConnection(
 function unbuffered(
   later: (run: () => void) => void,
 ): Omit<Carrier, 'counters' | 'writeReturn' | 'close'> {
-  return {
-    roundEnded: () => {},
-    setReading: () => {},
-    whenCarried: later,
-    loadMs: () => 0,
-    whenLoadIsKnown: later,
-  };
+  return { setReading: () => {}, whenCarried: later };
 }

@@ -157,10 +157,8 @@ export interface StreamedVm extends Pick<QemuProcess, 'execute'> {
 export interface DomainStreams {
   /** An unused path, which the domain's QEMU may create. Throws if there is none. */
   newSocket(domain: string): StreamSocket;
-  /** The host has free memory for a second copy of this much RAM. */
-  hasRoomToStage(memoryBytes: number): boolean;
   /** As `SourceMemory.openPageCarrier`. */
-  openPageCarrier(options: CarrierOptions, memoryBytes: number, key: DigestKey): Carrier;
+  openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): Carrier;
   openDigests(vm: StreamedVm, key: DigestKey, done: Completion<MemoryDigests>): void;
   /** As `DestinationSlot.openFeeder`. */
   openFeeder(options: FeederOptions, pid: number): Feeder;

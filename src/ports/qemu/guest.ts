@@ -74,15 +74,6 @@ export interface SourceMemory {
    * because it will be frozen, and unable to answer, when the digests are read.
    */
   openDigests(key: DigestKey, done: Completion<MemoryDigests>): void;
-  /** The host has free memory for a second copy of the VM's RAM. */
-  hasRoomToStage(): boolean;
-  /** That copy is so large that only compression justifies it. */
-  readonly isCostlyToStage: boolean;
-  /**
-   * Reserves host memory for the agent's copy of the VM's RAM, until `openPageCarrier` allocates
-   * it. Returns an idempotent function that cancels the reservation.
-   */
-  reserveStaging(): () => void;
   /**
    * Opens a transfer that extracts the RAM pages from QEMU's migration stream and sends them
    * separately. Throws if the link to the destination is closed.

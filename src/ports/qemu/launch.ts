@@ -111,8 +111,6 @@ export interface LaunchedQemu {
   readonly streamPath: string;
   /** All RAM is in shared files that `mapRam` can map. */
   readonly hasSharedRam: boolean;
-  /** The host has free memory for a second copy of the VM's RAM. */
-  readonly hasRoomToStage: boolean;
   /** Connects the VM's tap devices to their bridges. */
   connectNetworks(done: Completion<void>): void;
   /** After the load, waits until the operator's network hook has ended. May call `done` at once. */

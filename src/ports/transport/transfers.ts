@@ -36,11 +36,6 @@ export interface PageSender {
    * them.
    */
   send(pages: PageSet): void;
-  /**
-   * The sequence number of the chunk with the last queued page, for {@link PageReceiver.hasLanded}.
-   * Null while some pages are not in a chunk yet.
-   */
-  lastSequence?(): number | null;
   counters(): PageSendCounters;
   close(): void;
 }

@@ -16,19 +16,10 @@ export interface Carrier {
   counters(): Carried;
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;
-  /** Called when a pre-copy round has ended, with the number of pages that QEMU wrote in it. */
-  roundEnded(sentPages: number): void;
   /** Pauses or resumes reading from QEMU. A pause stalls QEMU's migration, but not the guest. */
   setReading(reading: boolean): void;
   /** Calls back once every byte read from QEMU has reached the destination. A failed transfer never calls back. */
   whenCarried(done: () => void): void;
-  /** The estimated time that the destination QEMU needs to load its outstanding pages. */
-  loadMs(): number;
-  /**
-   * Calls back once the destination has reported its loading progress for every round, so that
-   * `loadMs` is up to date, or when that report times out.
-   */
-  whenLoadIsKnown(done: () => void): void;
   close(): void;
 }
 
@@ -38,6 +29,8 @@ export interface CarrierOptions extends TransferName {
   readonly listenPath: string;
   /** The encoding profile for pages that are extracted from the stream and sent separately. */
   readonly profile: TransferProfile;
+  /** As `MemoryDigests.blocks`. The destination's digests then cover the same blocks. */
+  readonly ramBlocks?: readonly string[] | undefined;
   readonly windowBytes?: number;
   /**
    * Called when QEMU has written its whole stream. Never called if the stream is forwarded

@@ -5,11 +5,6 @@ import type { ByteReceiveEvent, DedicatedConnection } from '../transport.ts';
 
 export interface FeederOptions {
   readonly incoming: IncomingOptions;
-  /**
-   * True if the source was told that it may send RAM pages separately, to be buffered here and
-   * merged into QEMU's stream. Otherwise it must send the stream unchanged.
-   */
-  readonly mayStage: boolean;
   /** The socket on which QEMU listens for the stream. */
   readonly qemuPath: string;
   readonly onEvent: (event: ByteReceiveEvent) => void;
@@ -17,12 +12,17 @@ export interface FeederOptions {
   readonly onLost: () => void;
 }
 
+/**
+ * What becomes of a stream whose QEMU is replaced. If its pages went into the dead QEMU's memory,
+ * the source must start over.
+ */
+export type Replacement = 'continues' | 'startsOver';
+
 /** Brings QEMU's migration stream from the link to the waiting QEMU. */
 export interface Feeder {
-  /**
-   * True while a replacement QEMU could be given everything received so far. That ends when the
-   * device state arrives, which is not buffered.
-   */
+  /** The source may send the pages separately, to be written straight into QEMU's memory. */
+  readonly takesPages?: boolean;
+  /** True while a replacement QEMU could still get the whole VM, be it by starting over. */
   readonly isRepeatable: boolean;
   /**
    * Prepares to read the stream from a dedicated connection instead, if the source sends it that
@@ -31,11 +31,8 @@ export interface Feeder {
   allowConnection?(): ((connection: DedicatedConnection) => void) | null;
   /** Sends the destination QEMU's replies (its return path) to the source. */
   say(bytes: Uint8Array): void;
-  /**
-   * Replays the migration stream from its beginning to a replacement QEMU. Throws if no QEMU
-   * listens at `qemuPath`, or the link is closed.
-   */
-  replace(qemuPath: string): void;
+  /** Directs the stream to a replacement QEMU. Throws if none listens, or the link is closed. */
+  replace(qemuPath: string): Replacement;
   /**
    * Returns a snapshot of the digests of the RAM that was fed to QEMU, which stays valid after
    * `close`. Null before QEMU has all of its RAM, and when the stream could not be parsed.

@@ -37,6 +37,8 @@ export interface TrackedRam {
 }
 
 export interface MemoryDigests {
+  /** The RAM blocks that the digests cover, in their order, if there are several. */
+  readonly blocks?: readonly string[];
   /**
    * A message that says which guest memory these digests do not cover, or null if they cover all.
    */

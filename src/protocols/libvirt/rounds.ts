@@ -6,17 +6,10 @@ import type { RoundReport } from '../../ports/hypervisor.ts';
 import { fieldsOf, numberOf } from '../vmm/answers.ts';
 import { type MigrationInfo, migrationInfo } from '../vmm/status.ts';
 
-const PAGE_BYTES = 4096;
-
 export type RoundsEffect =
   | { readonly type: 'setReading'; readonly isReading: boolean }
   /** Answered with `drained` once every byte read from QEMU has reached the destination. */
-  | { readonly type: 'drain'; readonly pageCount: number };
-
-export interface Drained {
-  /** The time that the destination QEMU needs to load the pages that have arrived. */
-  readonly loadMs: number;
-}
+  | { readonly type: 'drain' };
 
 export class DomainRounds {
   /** The latest answer to `query-migrate`. */
@@ -26,7 +19,6 @@ export class DomainRounds {
   #pass = 1;
   #beganAtPass = 1;
   #beganUs = 0;
-  #loadMs = 0;
   #isDraining = false;
 
   begin(nowUs: number): void {
@@ -42,16 +34,7 @@ export class DomainRounds {
     this.#pass = pass;
     if (!isInRound || this.#isDraining || pass <= this.#beganAtPass) return [];
     this.#isDraining = true;
-    const pageCount = Math.max(0, this.info.normalPages - this.#before.normalPages);
-    return [
-      { type: 'setReading', isReading: false },
-      { type: 'drain', pageCount },
-    ];
-  }
-
-  drained({ loadMs }: Drained): readonly RoundsEffect[] {
-    this.#loadMs = loadMs;
-    return this.end();
+    return [{ type: 'setReading', isReading: false }, { type: 'drain' }];
   }
 
   end(): readonly RoundsEffect[] {
@@ -63,9 +46,7 @@ export class DomainRounds {
     const sentPages = Math.max(0, pagesIn(this.info) - pagesIn(this.#before));
     this.#before = this.info;
     const elapsedUs = Math.max(1, nowUs - this.#beganUs);
-    // Pages that the destination QEMU has yet to load add to the downtime as unsent bytes do.
-    const loadBytes = Math.ceil((this.#loadMs * sentPages * PAGE_BYTES * 1000) / elapsedUs);
-    return { sentPages, remainingBytes: this.info.remainingBytes + loadBytes, elapsedUs, stopped };
+    return { sentPages, remainingBytes: this.info.remainingBytes, elapsedUs, stopped };
   }
 }
 

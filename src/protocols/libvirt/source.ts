@@ -18,7 +18,7 @@ import { STREAM_LIMIT_MS } from '../vmm/source/prepare.ts';
 import { granted, refused, type SourceReport, stillRuns } from '../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
 import type { MigrationInfo } from '../vmm/status.ts';
-import { DomainRounds, type Drained, type RoundsEffect } from './rounds.ts';
+import { DomainRounds, type RoundsEffect } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
 const WATCH_EVERY_MS = 10;
@@ -60,7 +60,7 @@ type Awaited = 'round' | 'stopAndCopy' | 'fence';
 export type DomainSourceInput =
   | { readonly type: Awaited | 'close' }
   | { readonly type: 'throttle'; readonly percent: number }
-  | { readonly type: 'drained'; readonly drained: Drained }
+  | { readonly type: 'drained' }
   /** The stream or the job's connection broke. */
   | { readonly type: 'broke'; readonly error: DwcpError };
 
@@ -112,7 +112,7 @@ export class DomainSource {
       case 'timer':
         return this.#timer(input.tag);
       case 'drained': {
-        const read = this.#rounds.drained(input.drained);
+        const read = this.#rounds.end();
         return [...read, ...(this.#awaited === 'round' ? this.#report(input.nowUs) : [])];
       }
       case 'broke':

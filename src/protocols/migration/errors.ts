@@ -1,5 +1,5 @@
 /** Errors that both sides of a migration share. */
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 
 /** The other host sent something that the migration protocol does not allow. */
 export function protocolViolation(what: string): DwcpError {
@@ -9,13 +9,13 @@ export function protocolViolation(what: string): DwcpError {
 }
 
 /**
- * A transfer cannot continue, but a new one that carries QEMU's stream in another way may succeed.
+ * A transfer cannot continue, but a new one, by another route or to another QEMU, may succeed.
  * While the VM runs, the source starts the copy over. Once it is paused, this is a failure like any
  * other.
  */
 export class StartOver extends DwcpError {
-  constructor(reason: string) {
-    super('ERR_DWCP_PEER_UNREACHABLE', reason, { hint: 'Start the migration again.' });
+  constructor(reason: string, code: ErrorCode = 'ERR_DWCP_PEER_UNREACHABLE') {
+    super(code, reason, { hint: 'Start the migration again.' });
   }
 }
 

@@ -28,11 +28,8 @@ export interface DirectOffer {
 
 export interface StreamOffer {
   readonly path: 'stream';
-  /**
-   * The size of the destination's buffer for RAM pages that are sent separately from QEMU's
-   * migration stream. Null if the stream must be sent unparsed.
-   */
-  readonly stagingBytes: number | null;
+  /** The pages may be sent separately from the stream. Otherwise it must be sent unparsed. */
+  readonly takesPages: boolean;
   /**
    * Why the destination chose QEMU's migration stream over a direct copy of the RAM. Null if it
    * runs an earlier release.
@@ -54,10 +51,10 @@ export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndp
     const flags = { ...(holdsPages ? { holdsPages } : {}), ...(isStarting ? { isStarting } : {}) };
     return { keptDisks, memory: 'direct', isEmpty, ...flags };
   }
-  const { stagingBytes, reason, ticket } = memory;
+  const { takesPages, reason, ticket } = memory;
   return {
     keptDisks,
-    ...(stagingBytes === null ? {} : { stagingBytes }),
+    ...(takesPages ? { takesPages } : {}),
     ...(reason === null ? {} : { reason }),
     ...(ticket === undefined ? {} : { ticket }),
   };
@@ -68,14 +65,14 @@ export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndp
  * which always means the slower and safe choice.
  */
 export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
-  const { memory, isEmpty, holdsPages, stagingBytes, reason, ticket } = endpoint;
+  const { memory, isEmpty, holdsPages, takesPages, reason, ticket } = endpoint;
   const keptDisks = textsOf(endpoint['keptDisks']);
   if (memory === 'direct') {
     const offer = { isEmpty: isEmpty === true, holdsPages: holdsPages === true };
     return { memory: { path: 'direct', ...offer }, keptDisks };
   }
   const offer = {
-    stagingBytes: Number.isSafeInteger(stagingBytes) ? Number(stagingBytes) : null,
+    takesPages: takesPages === true,
     reason: typeof reason === 'string' && isPlainText(reason) ? reason : null,
     ...(typeof ticket === 'number' && ticket === ticket >>> 0 ? { ticket } : {}),
   };

@@ -40,6 +40,16 @@ const LENGTH_BYTES: ReadonlyMap<number, readonly [number, number]> = new Map([
   [7, [0, 0]], // SWITCHOVER_ACK
 ]);
 
+/**
+ * dwcp's own message, which no QEMU sends or gets: the destination QEMU died with its pages, so the
+ * source must start over. It travels alone, and only to a source that sends pages separately.
+ */
+export const START_OVER: Uint8Array = Uint8Array.of(0xff, 0xff, 0, 0);
+
+export function isStartOver(bytes: Uint8Array): boolean {
+  return bytes.length === START_OVER.length && bytes.every((byte, at) => byte === START_OVER[at]);
+}
+
 export class ReturnPath {
   /** The start of a message whose rest has not come: at most 271 bytes. */
   private held: Uint8Array = new Uint8Array(0);

@@ -49,10 +49,11 @@ export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
  * default.
  */
 export interface MigrationFeatures {
-  /** dwcp takes the RAM pages out of QEMU's migration stream and sends them separately. */
-  readonly byPages?: boolean;
-  /** dwcp may give this stream up and begin another, so QEMU must not finish it unasked. */
-  readonly mayStartOver?: boolean;
+  /**
+   * dwcp has pages in flight that QEMU takes for delivered, or may give this stream up and begin
+   * another. So QEMU should not finish it unasked.
+   */
+  readonly timesSwitchover?: boolean;
   /** QEMU may throttle the vCPUs when we ask for it. */
   readonly mayThrottle?: boolean;
   /**
@@ -94,8 +95,8 @@ export function setCapabilities(wanted: MigrationSettings['capabilities']): QmpC
  * needs no such wait, because it starts QEMU's migration only to pause the VM.
  */
 export function asksToWait(features: MigrationFeatures): boolean {
-  const { byPages = false, mayStartOver = false, hasDisks = false, isDirect = false } = features;
-  return !isDirect && (byPages || mayStartOver || hasDisks);
+  const { timesSwitchover = false, hasDisks = false, isDirect = false } = features;
+  return !isDirect && (timesSwitchover || hasDisks);
 }
 
 /**

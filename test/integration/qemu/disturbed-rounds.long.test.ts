@@ -56,7 +56,7 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
 }
 
 for (const dataPath of ['direct', 'stream'] as const) {
-  test(`a destination QEMU that is killed while pages come (${dataPath}) is started again, and its source never notices`, () =>
+  test(`a destination QEMU that is killed while pages come (${dataPath}) is started again, and the VM arrives`, () =>
     withHosts((hosts) => destinationIsKilled(hosts, dataPath), 'internet'));
 }
 

@@ -81,7 +81,7 @@ test('a round ends when the next pass has begun and the link is drained', () => 
   const { next, answer } = performing('round');
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 1 } }), []);
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 2 } }), ['setReading', 'drain']);
-  assert.deepEqual(next({ type: 'drained', drained: { loadMs: 0 } }), ['setReading', 'round true']);
+  assert.deepEqual(next({ type: 'drained' }), ['setReading', 'round true']);
 });
 
 test('an abort thaws QEMU first, and waits for libvirtd and its job before it resumes', () => {

@@ -120,7 +120,7 @@ test('in post-copy, a QEMU waits a while for the image locks that its source too
   assert.deepEqual(answers, [...Array(30).fill('setTimer'), 'answerResume failed']);
 });
 
-test('a dead QEMU is replaced 16 times on kept RAM, and fed again 3 times', () => {
+test('a dead QEMU is replaced 16 times on kept RAM, and 3 times otherwise', () => {
   for (const [path, most] of [
     ['direct', 16],
     ['stream', 3],
@@ -132,6 +132,15 @@ test('a dead QEMU is replaced 16 times on kept RAM, and fed again 3 times', () =
     }
     assert.deepEqual(give(DIED), ['reportFailure']);
   }
+});
+
+test('a QEMU that died with its pages makes the source start over, unless all was sent', () => {
+  const emptied: ArrivalInput = { type: 'reconnected', outcome: succeeded('startsOver') };
+  const load: ArrivalInput[] = [{ type: 'load' }, { type: 'revoked', outcome: OK }];
+  const give = arrival('stream', DIED, RELAUNCHED);
+  assert.deepEqual(give(emptied), ['reportReplaced', 'sendReturn']);
+  assert.deepEqual(give(...load), ['revoke', 'answerLoad failed']);
+  assert.deepEqual(arrival('stream', DIED, ...load, RELAUNCHED)(emptied), ['answerLoad failed']);
 });
 
 test('devices that went to a dead QEMU fail the migration at once', () => {

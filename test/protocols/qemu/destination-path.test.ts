@@ -7,15 +7,13 @@ import { readEndpoint, writeEndpoint } from '../../../src/protocols/vmm/endpoint
 test('the destination takes the fastest path that both sides can use', () => {
   const choose = (changes: object): string => {
     const wishes = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true, ...changes };
-    const abilities = { hasSharedRam: true, hasRoomToStage: true, ...changes };
+    const abilities = { hasSharedRam: true, ...changes };
     return chooseDestinationPath(wishes, abilities).kind;
   };
-  assert.equal(choose({ hasRoomToStage: false, hasDigestKey: false }), 'direct');
-  assert.equal(choose({ mayPostcopy: true }), 'whole');
-  assert.equal(choose({ hasSharedRam: false }), 'staged');
-  assert.equal(choose({ isDirectOffered: false }), 'staged');
-  assert.equal(choose({ isDirectOffered: false, hasRoomToStage: false }), 'whole');
-  assert.equal(choose({ isDirectOffered: false, hasDigestKey: false }), 'whole');
+  assert.equal(choose({ hasDigestKey: false }), 'direct');
+  assert.equal(choose({ mayPostcopy: true }), 'stream');
+  assert.equal(choose({ hasSharedRam: false }), 'stream');
+  assert.equal(choose({ isDirectOffered: false }), 'stream');
 });
 
 test('an endpoint keeps the keys of earlier releases', () => {
@@ -23,7 +21,7 @@ test('an endpoint keeps the keys of earlier releases', () => {
   for (const wire of [
     { keptDisks, memory: 'direct', isEmpty: true },
     { keptDisks, memory: 'direct', isEmpty: false, holdsPages: true },
-    { keptDisks, stagingBytes: 4096 },
+    { keptDisks, takesPages: true },
     { keptDisks, reason: 'because' },
   ]) {
     assert.deepEqual(writeEndpoint(readEndpoint(wire)), wire);
@@ -31,9 +29,9 @@ test('an endpoint keeps the keys of earlier releases', () => {
 });
 
 test('a malformed endpoint offers only the whole stream', () => {
-  const wire = { memory: 1, stagingBytes: '4096', reason: '\u001b[2J', keptDisks: { '/a': 1 } };
+  const wire = { memory: 1, takesPages: 'yes', reason: '\u001b[2J', keptDisks: { '/a': 1 } };
   assert.deepEqual(readEndpoint(wire), {
-    memory: { path: 'stream', stagingBytes: null, reason: null },
+    memory: { path: 'stream', takesPages: false, reason: null },
     keptDisks: {},
   });
 });

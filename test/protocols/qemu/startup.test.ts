@@ -28,7 +28,7 @@ function start(options: Partial<StartupOptions>, refused = '', hasSharedRam = tr
     const outcome =
       nameOf(effect) === refused
         ? failed(new DwcpError('ERR_DWCP_QMP', 'no'))
-        : succeeded({ hasSharedRam, hasRoomToStage: true, streamPath: '/in' });
+        : succeeded({ hasSharedRam, streamPath: '/in' });
     [effect] = machine.step({ type: effect.type === 'launch' ? 'launched' : 'answer', outcome });
   }
   return names;

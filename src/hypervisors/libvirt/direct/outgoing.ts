@@ -23,7 +23,7 @@ import {
 } from '../../../protocols/libvirt/direct/source.ts';
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../../protocols/vmm/source/requests.ts';
-import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
+import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';

@@ -1,22 +1,20 @@
 /** The real implementation of `DomainStreams`, on the QEMU driver's carrier and feeder. */
 import type { DomainStreams, StreamedVm } from '../../../ports/libvirt/host.ts';
+import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import { freeMemoryBytes } from '../../free-memory.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
-import { PageCarrier, SHORT_QUEUE } from '../../vmm/stream/page-carrier.ts';
+import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { SourceDigests } from '../../vmm/stream/source-digests.ts';
 import { newStreamSocket } from './stream-socket.ts';
 
 export function realStreams(runDirectory: string): DomainStreams {
   return {
     newSocket: (domain) => newStreamSocket(runDirectory, domain),
-    hasRoomToStage: (memoryBytes) => freeMemoryBytes() > memoryBytes,
-    openPageCarrier: (options, memoryBytes, key) =>
-      new PageCarrier(options, memoryBytes, key, SHORT_QUEUE),
+    openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),
     openDigests: (vm, key, done) => complete(() => SourceDigests.of(vm, monitorOf(vm), key), done),
-    openFeeder: (options, pid) => new QemuFeeder(options, pid),
+    openFeeder: (options, pid) => new QemuFeeder(options, () => pid),
     readDigests: (pid, { description, digestKey }, firstPage, pageCount) => {
       const ram = openRamDigests(pid, description.memoryBytes);
       try {
@@ -30,7 +28,7 @@ export function realStreams(runDirectory: string): DomainStreams {
 
 function monitorOf(vm: StreamedVm): Pick<Qmp, 'ask'> {
   return {
-    ask: <T>(command: string) =>
-      promised<unknown>((done) => vm.execute(command, {}, done)) as Promise<T>,
+    ask: <T>(command: string, args: QmpArguments = {}) =>
+      promised<unknown>((done) => vm.execute(command, args, done)) as Promise<T>,
   };
 }

@@ -212,8 +212,9 @@ export class QemuIncoming implements IncomingQemu {
         return this.#relaunch();
       case 'reconnect':
         return this.#try('reconnected', () => {
-          this.#transfers.feeder.replace(this.#qemu.streamPath);
+          const replacement = this.#transfers.feeder.replace(this.#qemu.streamPath);
           this.#runner.listen(this.process);
+          return replacement;
         });
       case 'checkAlive':
         return void this.process.exitError();
@@ -271,7 +272,7 @@ export class QemuIncoming implements IncomingQemu {
     });
   }
 
-  #try(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
+  #try(type: 'revoked' | 'settled' | 'reconnected', work: () => unknown): void {
     this.#runner.send({ type, outcome: attempt(work) });
   }
 

@@ -14,13 +14,12 @@ import {
   takesConnection,
 } from '../../../protocols/qemu/destination/data-path.ts';
 import { type QemuEndpoint, writeEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { stagingBytes } from '../../../protocols/vmm/staging.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { LandedDigests } from '../../vmm/digests/landed-digests.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 import { DevicePipe } from '../../vmm/direct/device-pipe.ts';
 
-export interface TransferParts extends Omit<FeederOptions, 'mayStage' | 'qemuPath'> {
+export interface TransferParts extends Omit<FeederOptions, 'qemuPath'> {
   /** Null while QEMU is starting, which only the direct path allows. */
   readonly qemuPath: string | null;
   readonly slot: DestinationSlot;
@@ -59,7 +58,7 @@ export class IncomingTransfers {
       this.feeder =
         this.#memory !== null || qemuPath === null
           ? new DevicePipe(parts, qemuPath)
-          : slot.openFeeder({ ...parts, qemuPath, mayStage: path.kind === 'staged' });
+          : slot.openFeeder({ ...parts, qemuPath });
     } catch (error) {
       keptDisks?.close();
       this.#memory?.close();
@@ -76,16 +75,14 @@ export class IncomingTransfers {
     return take ? dedicated.expect(take) : null;
   }
 
-  #offer({ path: { kind, reason }, qemuPath }: TransferParts): QemuEndpoint['memory'] {
+  #offer({ path: { reason }, qemuPath }: TransferParts): QemuEndpoint['memory'] {
     if (this.#memory !== null) {
       const isEmpty = this.#memory.wasEmpty;
       const holdsPages = this.#slot.hasFormerRam && !isEmpty;
       return { path: 'direct', isEmpty, holdsPages, isStarting: qemuPath === null };
     }
-    const { memoryBytes } = this.#options.description;
-    const staging = kind === 'staged' ? stagingBytes(memoryBytes) : null;
     const ticket = this.#connection === null ? {} : { ticket: this.#connection.ticket };
-    return { path: 'stream', stagingBytes: staging, reason, ...ticket };
+    return { path: 'stream', takesPages: this.feeder.takesPages === true, reason, ...ticket };
   }
 
   /** Revokes the source's RDMA write access to the RAM. Throws unless that certainly succeeded. */

@@ -5,11 +5,9 @@
 
 import { resolve } from 'node:path';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
-import { uncompressedWarning } from '../../../protocols/vmm/source/data-path.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
-import { commandLine, folderOf } from '../../vmm/find-process.ts';
+import { folderOf } from '../../vmm/find-process.ts';
 import { placed, readDefinition } from '../../vmm/inventory.ts';
-import { sharedFiles } from '../../vmm/memory.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { withConfigFiles } from '../config-files.ts';
@@ -41,7 +39,7 @@ export interface LaunchTerms extends Readonly<Record<string, unknown>> {
 export async function describeLaunch(
   qmp: Qmp,
   pid: number,
-  { args: recorded, machine, sharedDisks, monitors = [], pidFile: placedPidFile }: QemuRecord,
+  { args: recorded, sharedDisks, monitors = [], pidFile: placedPidFile }: QemuRecord,
   remarks: RemarkList,
 ): Promise<LaunchTerms> {
   const folder = folderOf(pid);
@@ -59,8 +57,6 @@ export async function describeLaunch(
   const pidFile = pidFileOf(pid) ?? placedPidFile;
   const files = [...createdFiles(args), ...monitorPaths(monitors), confinement.root, pidFile];
   for (const warning of passwordWarnings(args)) remarks.warn(warning);
-  const uncompressed = uncompressedWarning(machine['machine'] ?? '', commandLine(pid));
-  if (uncompressed !== null && sharedFiles(pid).length === 0) remarks.warn(uncompressed);
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
     args: portableArguments(await withCurrentDisplays(qmp, args), null),

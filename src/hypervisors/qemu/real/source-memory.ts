@@ -4,11 +4,9 @@
  */
 import type { SourceMemory } from '../../../ports/qemu/guest.ts';
 import type { TrackedRam } from '../../../ports/vmm/ram.ts';
-import { isCostlyToStage } from '../../../protocols/vmm/staging.ts';
 import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
-import { freeMemoryBytes, reserveMemory } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { findRam, holesOf, trackRam } from '../../vmm/direct/ram-files.ts';
 import { readDiskTerms, readOffers } from '../../vmm/disk-terms.ts';
@@ -27,10 +25,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     trackRam: (done) => complete(async () => track(await process.qmp(), pid, name), done),
     openDigests: (key, done) =>
       complete(async () => SourceDigests.of({ pid, memoryBytes }, await process.qmp(), key), done),
-    hasRoomToStage: () => freeMemoryBytes() > memoryBytes,
-    isCostlyToStage: isCostlyToStage(memoryBytes),
-    reserveStaging: () => reserveMemory(memoryBytes),
-    openPageCarrier: (options, key) => new PageCarrier(options, memoryBytes, key),
+    openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
     shareKeptDisks: (options, done) =>
       complete(async () => {
         readOffers(options.endpoint, readDiskTerms(options));

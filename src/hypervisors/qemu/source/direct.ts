@@ -17,7 +17,7 @@ import {
   DirectSource,
   type DirectTag,
 } from '../../../protocols/qemu/source/direct.ts';
-import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
+import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, type DwcpError, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
 import { passThrough } from '../../vmm/carrier.ts';

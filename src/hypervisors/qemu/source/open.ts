@@ -19,7 +19,6 @@ import {
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
-  mayStartOver,
 } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart } from '../../../protocols/vmm/source/nesting.ts';
 import {
@@ -76,8 +75,8 @@ function* openMemory(
   found: FoundDataPath,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
-  const { mayPostcopy = false, comparesAfter = false } = options;
-  const { name, memoryBytes, machine } = vm.description;
+  const { mayPostcopy = false } = options;
+  const { name, machine } = vm.description;
   const offer = readEndpoint(options.endpoint).memory;
   const stopNaming = yield* call<() => void>((done) => vm.memory.shareKeptDisks(options, done));
   try {
@@ -86,16 +85,11 @@ function* openMemory(
     const { dedicated = null } = options.link;
     const known = {
       offer,
-      memoryBytes,
-      comparesAfter,
       ...linkState(options),
       isPlainTcp: dedicated !== null,
       isBaseline: options.profile === 'v1',
       copiesDisks: hasDisks(options),
       hasBitmaps: bitmapsOf(options).length > 0,
-      hasRoom: vm.memory.hasRoomToStage(),
-      isCostlyToStage: vm.memory.isCostlyToStage,
-      hasDigestKey: options.digestKey !== null,
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
     const choose = (setback: string | null): DataPath =>
@@ -131,16 +125,9 @@ function* openStream(
   const { hasDisks } = opening;
   const { process, memory } = opening.vm;
   const { mayThrottle = false, mayPostcopy = false, digestKey } = opening.options;
-  const byPages = path.route === 'staged';
-  const unreserve = byPages ? memory.reserveStaging() : null;
   try {
-    const features = {
-      byPages,
-      mayStartOver: mayStartOver(path.route),
-      mayThrottle,
-      mayPostcopy,
-      hasDisks,
-    };
+    const timesSwitchover = path.route !== 'whole';
+    const features = { timesSwitchover, mayThrottle, mayPostcopy, hasDisks };
     yield* talk(process, prepareStream(features));
     yield* talk(process, carryBitmaps(bitmapsOf(opening.options), false));
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
@@ -149,8 +136,6 @@ function* openStream(
   } catch (error) {
     connection?.close();
     throw error;
-  } finally {
-    unreserve?.();
   }
 }
 

@@ -11,12 +11,14 @@ import type {
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { Carrier } from '../../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
+import { StartOver } from '../../../protocols/migration/errors.ts';
 import {
   type StreamInput,
   StreamSource,
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
+import { isStartOver } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
@@ -42,15 +44,15 @@ export class StreamOutgoing implements OutgoingMigration {
     digests: MemoryDigests,
     connection: DedicatedConnection | null,
   ) {
-    const { vm, options, socketPath, isPausedByOperator, waitsForPause } = parts;
+    const { vm, socketPath, isPausedByOperator, waitsForPause } = parts;
     this.memory = memory;
-    this.comparesBefore = route !== 'staged';
+    this.comparesBefore = route !== 'pages';
     this.uncompared = digests.uncompared;
     this.#parts = parts;
     this.#digests = digests;
     this.#connection = connection;
     this.#carrier = this.#openCarrier(route);
-    const rounds = { socketPath, route, waitsForPause, maxDowntimeMs: options.maxDowntimeMs };
+    const rounds = { socketPath, route, waitsForPause };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
     this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
     this.#runner.send({ type: 'opened' });
@@ -138,7 +140,10 @@ export class StreamOutgoing implements OutgoingMigration {
   }
 
   writeReturn(bytes: Uint8Array): void {
-    if (!this.#runner.isClosed) this.#carrier.writeReturn(bytes);
+    if (this.#runner.isClosed) return;
+    if (!isStartOver(bytes)) return this.#carrier.writeReturn(bytes);
+    const error = new StartOver('the destination QEMU died', 'ERR_DWCP_GUEST_FAILED');
+    this.#runner.send({ type: 'carrierFailed', error });
   }
 
   #openCarrier(route: StreamRoute): Carrier {
@@ -149,7 +154,9 @@ export class StreamOutgoing implements OutgoingMigration {
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
     const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
-    if (route === 'staged') return vm.memory.openPageCarrier(carried, options.digestKey);
+    const ramBlocks = this.#digests.blocks;
+    if (route === 'pages')
+      return vm.memory.openPageCarrier({ ...carried, ramBlocks }, options.digestKey);
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
     return passThrough({ ...carried, ...window }, later);
   }
@@ -162,21 +169,15 @@ export class StreamOutgoing implements OutgoingMigration {
       case 'drain':
         return carrier.whenCarried(() => this.#runner.send({ type: 'carried' }));
       case 'measure': {
-        carrier.roundEnded(effect.pageCount);
         const { waitingBytes } = carrier.counters();
         const nowUs = this.#parts.vm.clock.nowUs();
-        const measurement = { nowUs, waitingBytes, loadMs: carrier.loadMs() };
-        return this.#runner.send({ type: 'measured', measurement });
+        return this.#runner.send({ type: 'measured', measurement: { nowUs, waitingBytes } });
       }
       case 'checkLink': {
         const sent = this.#connection?.counters();
         const link = linkState(this.#parts.options);
         return this.#runner.send({ type: 'linkChecked', link, sent });
       }
-      case 'awaitLoad':
-        return carrier.whenLoadIsKnown(() =>
-          this.#runner.send({ type: 'loadKnown', loadMs: carrier.loadMs() }),
-        );
     }
   }
 }

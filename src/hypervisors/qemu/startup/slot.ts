@@ -18,7 +18,7 @@ import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
-import { freeMemoryBytes, reserveMemory, smallPagesBytes } from '../../free-memory.ts';
+import { reserveMemory, smallPagesBytes } from '../../free-memory.ts';
 import { openRamDigests, type RamDigests } from '../../vmm/digests/ram-digests.ts';
 import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
 import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
@@ -86,7 +86,7 @@ export class RealSlot implements DestinationSlot {
   }
 
   launch(done: Completion<LaunchedQemu>): void {
-    const { description, terms, runDirectory } = this.#parts;
+    const { terms, runDirectory } = this.#parts;
     complete(async () => {
       // Reserve the VM's memory while QEMU starts. Once the process exists, the host's free memory
       // calculation counts it, and the reservation is released.
@@ -105,9 +105,6 @@ export class RealSlot implements DestinationSlot {
         guest,
         streamPath: join(runDirectory, 'in'),
         hasSharedRam: 'files' in ram,
-        // Buffering incoming pages outside QEMU (staging) needs room for a second copy of the RAM.
-        // QEMU's own copy is already subtracted from the free memory.
-        hasRoomToStage: freeMemoryBytes() > description.memoryBytes,
         connectNetworks: (connected) =>
           complete(() => this.#destination.connectNetworks(), connected),
         recheck: (checked) => complete(() => this.#destination.recheck(guest), checked),
@@ -140,7 +137,7 @@ export class RealSlot implements DestinationSlot {
   }
 
   openFeeder(options: FeederOptions): Feeder {
-    return new QemuFeeder(options, this.#qemu().pid);
+    return new QemuFeeder(options, () => this.#qemu().pid);
   }
 
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer {

@@ -45,6 +45,18 @@ export function ramAddress(pid: number, memoryBytes: number): bigint | null {
   }
 }
 
+/** Whether this process may read and write the memory of process `pid`. */
+export function canReachMemory(pid: number): boolean {
+  try {
+    closeSync(openSync(`/proc/${pid}/mem`, constants.O_RDONLY));
+    digestProcessPages(pid, 0n, 1, null);
+    return true;
+  } catch (error) {
+    // Nothing is mapped at address 0, but the kernel checks the permission first.
+    return (error as { readonly errno?: unknown }).errno === 'EFAULT';
+  }
+}
+
 function ofSharedFile({ path, address, sizeBytes }: MappedFile): RamDigests {
   const fd = openSync(path, constants.O_RDWR);
   try {
@@ -59,7 +71,7 @@ function ofSharedFile({ path, address, sizeBytes }: MappedFile): RamDigests {
   }
 }
 
-function ofPrivateMemory(pid: number, address: bigint): RamDigests {
+export function ofPrivateMemory(pid: number, address: bigint): RamDigests {
   const read = (firstPage: number, pageCount: number, key: DigestKey): Uint8Array =>
     digestProcessPages(pid, address + BigInt(firstPage * PAGE_BYTES), pageCount, key);
   try {

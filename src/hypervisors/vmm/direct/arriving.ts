@@ -6,7 +6,7 @@ import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
-import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
+import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import {

@@ -34,9 +34,10 @@ export class DevicePipe implements Feeder {
     this.#incoming.onReturn(bytes);
   }
 
-  replace(qemuPath: string): void {
+  replace(qemuPath: string): 'continues' {
     this.close();
     this.#receiver = this.#receive(qemuPath);
+    return 'continues';
   }
 
   fedDigests(): null {

@@ -5,7 +5,7 @@
 import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { StorageOffer, TransferName } from '../../../ports/transport.ts';
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
+import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import type { DriveDefinition } from '../definition.ts';
 import { secretSchema } from '../disk-terms.ts';
 

@@ -1,16 +1,12 @@
 /**
- * The destination side of QEMU's migration stream. If the source sends pages separately from the
- * stream, they are collected in a staging buffer and fed to the waiting QEMU from there
- * (`protocols/vmm/feeding.ts` decides when). A stream that the source forwards unparsed goes to
- * QEMU as it arrives; from a dedicated connection, straight into its memory. In all cases each page is digested as QEMU receives it.
+ * The destination side of QEMU's migration stream. Pages that the source sends separately, or over a
+ * dedicated connection, are written straight into the waiting QEMU's memory. A stream that the
+ * source forwards unparsed goes to QEMU as it arrives. In all cases each page is digested on its way.
  */
 
 import {
-  createPageSet,
-  createScratchRegion,
   giveConnection,
   giveQemu,
-  type NativePageSet,
   type NativeQemuTarget,
   type NativeRegion,
   openQemuTarget,
@@ -23,108 +19,76 @@ import type {
   DedicatedConnection,
   PageReceiver,
 } from '../../../ports/transport.ts';
-import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { Feeder, FeederOptions, Replacement } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
-import { Feeding, type PagesToFeed } from '../../../protocols/vmm/feeding.ts';
-import { encodeReport, encodeReturn } from '../../../protocols/vmm/return-frames.ts';
-import { isCostlyToStage, pagesTransferId, stagingBytes } from '../../../protocols/vmm/staging.ts';
+import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
+import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { reserveMemory } from '../../free-memory.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
 import type { LandedDigests } from '../digests/landed-digests.ts';
-import { ramAddress } from '../digests/ram-digests.ts';
+import { canReachMemory, ramAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
-/**
- * How often buffered pages are written to the destination QEMU during the first pre-copy round.
- * That round may take minutes, so QEMU should not have to wait for its end.
- */
-const LOOK_EVERY_MS = 250;
 /**
  * How often to check whether the final pages have arrived. It is short, because the VM is paused
  * meanwhile.
  */
 const LAST_PAGES_POLL_MS = 1;
 
+interface SeparatePages {
+  readonly receiver: PageReceiver;
+  readonly region: NativeRegion;
+  /** Where the guest's main RAM begins in the region. Null if that is not clear. */
+  readonly firstRamPage: number | null;
+}
+
 export class QemuFeeder implements Feeder {
+  readonly takesPages: boolean;
   readonly #options: FeederOptions;
-  /** The first QEMU's process. Without it, no dedicated connection is taken. */
-  readonly #pid: number | null;
-  readonly #staging: NativeRegion;
-  readonly #releaseMemory: () => void;
+  /** The current QEMU's process. */
+  readonly #pid: () => number;
   readonly #target: NativeQemuTarget;
-  readonly #pages: PageReceiver;
   readonly #control: ByteReceiver;
-  /** A scratch set for collecting the pages that have newly arrived in the staging buffer. */
-  readonly #news: NativePageSet;
-  #feeding: Feeding | null = null;
-  /**
-   * Whether the source forwards its stream unparsed or sends pages separately. Null until the
-   * header is read.
-   */
-  #form: 'whole' | 'pages' | null = null;
-  /**
-   * Bytes that QEMU sent back toward the source before `#form` was known. They wait here, because
-   * `#form` decides how they are framed.
-   */
-  #unsaid: Uint8Array[] = [];
+  #pages: SeparatePages | null = null;
+  #isUnparsed = false;
   #hasRamEnded = false;
-  /**
-   * True while switching to a replacement QEMU. A `lost` event in that time is about the old QEMU,
-   * and is not reported again.
-   */
-  #awaitsFresh = false;
   #isQemuLost = false;
   #connection: DedicatedConnection | null = null;
-  #rounds = 0;
   #fed: Uint8Array | null = null;
-  #looks: NodeJS.Timeout | null = null;
   #isClosed = false;
 
-  constructor(options: FeederOptions, pid: number | null = null) {
+  constructor(options: FeederOptions, pid: () => number) {
     this.#options = options;
     this.#pid = pid;
-    const { link, transferId, epoch, digestKey, description, mayPostcopy } = options.incoming;
-    const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
-    const sizeBytes = stagingBytes(description.memoryBytes);
-    this.#staging = createScratchRegion(sizeBytes);
-    this.#news = createPageSet(sizeBytes / PAGE_BYTES);
-    const listenPath = `${options.qemuPath}.c`;
     const { qemuPath } = options;
+    const { link, transferId, epoch, digestKey, description, mayPostcopy } = options.incoming;
+    // In post-copy QEMU must load each page itself, to know which it has. A source without a digest
+    // key runs an older release.
+    this.takesPages = !mayPostcopy && digestKey !== null && canReachMemory(pid());
+    const listenPath = `${qemuPath}.c`;
     const ramPages = description.memoryBytes / PAGE_BYTES;
     this.#target = openQemuTarget(
-      { staging: this.#staging, listenPath, qemuPath, digestKey, ramPages },
-      (event) => this.#happened(event),
+      { listenPath, qemuPath, pid: this.takesPages ? pid() : null, ramPages, digestKey },
+      (event) => this.#whileLinked(() => this.#take(event)),
     );
-    this.#allowPlacing();
-    const fail = (error: DwcpError): void => this.#tell({ type: 'failed', error });
-    let pages: PageReceiver | null = null;
+    const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
     try {
-      pages = link.receivePages(
-        { transferId: pagesTransferId(transferId), epoch, digestKey, region: this.#staging },
-        (event) => fail(event.error),
-      );
-      this.#pages = pages;
       this.#control = link.receiveBytes(
         { transferId, epoch, connectPath: listenPath, windowBytes },
         (event) => this.#tell(event),
       );
     } catch (error) {
-      // Opening a transfer throws if the link to the source has closed. Release what was already
-      // opened.
-      pages?.close();
+      // The link to the source has closed.
       this.#target.close();
-      this.#staging.close();
       throw error;
     }
-    this.#releaseMemory = reserveMemory(options.mayStage ? sizeBytes : 0);
   }
 
   allowConnection(): ((connection: DedicatedConnection) => void) | null {
     const { memoryBytes } = this.#options.incoming.description;
-    const pid = this.#pid;
-    const address = pid === null ? null : ramAddress(pid, memoryBytes);
-    if (pid === null || address === null) return null;
+    const pid = this.#pid();
+    const address = ramAddress(pid, memoryBytes);
+    if (address === null) return null;
     return (connection) =>
       this.#whileLinked(() => {
         // The address is of no use in a replacement QEMU. The source then starts over.
@@ -134,33 +98,23 @@ export class QemuFeeder implements Feeder {
       });
   }
 
-  /**
-   * Sends the destination QEMU's replies (its migration return path) to the source. If pages travel
-   * separately from the stream, the bytes are framed, because progress reports share the channel.
-   */
   say(bytes: Uint8Array): void {
-    if (this.#form === null) this.#unsaid.push(bytes);
-    else this.#options.incoming.onReturn(this.#form === 'whole' ? bytes : encodeReturn(bytes));
+    this.#options.incoming.onReturn(bytes);
   }
 
-  /**
-   * Whether a replacement QEMU could still be given the whole migration stream. Only RAM pages are
-   * buffered for replay, so this becomes false when the stream's RAM section ends and the device
-   * state begins.
-   */
   get isRepeatable(): boolean {
-    return !this.#isClosed && this.#form !== 'whole' && !this.#hasRamEnded;
+    return !this.#isClosed && !this.#isUnparsed && !this.#hasRamEnded;
   }
 
-  replace(qemuPath: string): void {
-    giveQemu(this.#target, qemuPath);
-    this.#awaitsFresh = true;
+  replace(qemuPath: string): Replacement {
     this.#loseQemu();
+    const goesOn = giveQemu(this.#target, qemuPath, this.takesPages ? this.#pid() : null);
+    return goesOn ? 'continues' : 'startsOver';
   }
 
   fedDigests(): LandedDigests | null {
-    this.#fed ??= this.#target.fed(this.#options.incoming.description.memoryBytes / PAGE_BYTES);
-    const fed = this.#fed;
+    const fed = this.#fed ?? this.#target.fed();
+    this.#fed = fed;
     if (fed === null) return null;
     return (first, count) =>
       fed.subarray(first * PAGE_DIGEST_BYTES, (first + count) * PAGE_DIGEST_BYTES);
@@ -170,20 +124,14 @@ export class QemuFeeder implements Feeder {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#fed = null;
-    this.#endLooks();
     this.#control.close();
-    this.#pages.close();
+    this.#pages?.receiver.close();
+    this.#pages?.region.close();
     this.#target.close();
-    this.#staging.close();
-    this.#releaseMemory();
   }
 
   #tell(event: ByteReceiveEvent): void {
     if (!this.#isClosed) this.#options.onEvent(event);
-  }
-
-  #happened(event: QemuTargetEvent): void {
-    this.#whileLinked(() => this.#take(event));
   }
 
   /**
@@ -205,127 +153,65 @@ export class QemuFeeder implements Feeder {
     switch (event.type) {
       case 'passThrough':
       case 'dedicated':
-        this.#releaseMemory();
-        return this.#isOf('whole');
-      case 'unplaced':
-        throw unplaced(event.message);
-      case 'pages':
-        if (!this.#options.mayStage)
-          throw badStream('the source staged its pages, although this host did not offer that');
-        this.#feeding = new Feeding(() => createPageSet(this.#news.pageCount));
-        this.#looks = setInterval(() => this.#whileLinked(() => this.#look()), LOOK_EVERY_MS);
-        return this.#isOf('pages');
-      case 'round':
-        this.#endLooks();
-        this.#rounds += 1;
-        this.#roundEnded();
-        return this.#report();
-      case 'fed':
-        return this.#report();
-      case 'lost':
-        this.#loseQemu();
-        this.#feeding?.lost();
-        this.#report();
-        if (!this.#awaitsFresh) this.#options.onLost();
+        this.#isUnparsed = true;
         return;
-      case 'replaced':
-        this.#awaitsFresh = false;
-        this.#feeding?.replaced();
-        // Start loading the replacement QEMU with the pages that have not changed recently. The
-        // other pages follow when their pre-copy round ends.
-        if (this.#rounds === 0) this.#look();
-        else this.#roundEnded();
-        return this.#report();
+      case 'pages':
+        return this.#receivePages();
       case 'ramEnded':
         this.#hasRamEnded = true;
-        this.#endLooks();
-        return this.#feedLastPages();
+        return this.#awaitLastPages();
+      case 'lost':
+        this.#loseQemu();
+        return this.#options.onLost();
+      case 'unplaced':
+        throw unplaced(event.message);
       case 'failed':
-        throw badStream(event.message);
+        throw protocolViolation(`invalid migration stream from the source: ${event.message}`);
     }
   }
 
-  /**
-   * Writes the final pages to QEMU once they have all arrived. Pages travel on other connections
-   * than the device state, so the device state may get here first.
-   */
-  #feedLastPages(): void {
-    const lastSequence = this.#target.counters()?.lastSequence ?? 0;
-    if (this.#pages.hasLanded?.(lastSequence)) {
-      return this.#feed((feeding) => feeding.ramEnded(), true);
-    }
-    setTimeout(() => this.#whileLinked(() => this.#feedLastPages()), LAST_PAGES_POLL_MS);
+  #receivePages(): void {
+    const { link, transferId, epoch, digestKey, description } = this.#options.incoming;
+    const ram = this.#target.ram();
+    if (ram === null) return;
+    const { region, blockBytes } = ram;
+    const receiver = link.receivePages(
+      { transferId: pagesTransferId(transferId), epoch, digestKey, region },
+      ({ error }) => {
+        const isOfRam = error.code === 'ERR_DWCP_STORAGE';
+        this.#tell({ type: 'failed', error: isOfRam ? unplaced('it has no memory there') : error });
+      },
+    );
+    const firstRamPage = firstPageOf(description.memoryBytes, blockBytes);
+    this.#pages = { receiver, region, firstRamPage };
   }
 
-  /**
-   * Saves a large VM's pages the way through QEMU's socket, if its stream comes unparsed. In
-   * post-copy QEMU must load each page itself, to know which it has.
-   */
-  #allowPlacing(): void {
-    const { description, mayPostcopy, digestKey } = this.#options.incoming;
-    const { memoryBytes } = description;
-    const pid = this.#pid;
-    if (pid === null || mayPostcopy || digestKey === null || !isCostlyToStage(memoryBytes)) return;
-    const address = ramAddress(pid, memoryBytes);
-    if (address !== null) this.#target.allowPlacing(pid, address, memoryBytes / PAGE_BYTES);
+  /** Pages travel on other connections than the device state, which may get here first. */
+  #awaitLastPages(): void {
+    assert(this.#pages !== null, 'the RAM ends after its blocks were found');
+    const { receiver, firstRamPage } = this.#pages;
+    if (!receiver.hasLanded?.(this.#target.lastSequence())) {
+      setTimeout(() => this.#whileLinked(() => this.#awaitLastPages()), LAST_PAGES_POLL_MS);
+      return;
+    }
+    this.#target.finish();
+    const ramPages = this.#options.incoming.description.memoryBytes / PAGE_BYTES;
+    if (firstRamPage !== null) this.#fed = receiver.digests(firstRamPage, ramPages);
   }
 
   #loseQemu(): void {
     this.#isQemuLost = true;
     this.#connection?.close();
   }
+}
 
-  #isOf(form: 'whole' | 'pages'): void {
-    this.#form = form;
-    for (const bytes of this.#unsaid.splice(0)) this.say(bytes);
-  }
-
-  #look(): void {
-    this.#feed((feeding) => feeding.looked(this.#isFeeding()), false);
-  }
-
-  #endLooks(): void {
-    if (this.#looks !== null) clearInterval(this.#looks);
-    this.#looks = null;
-  }
-
-  #roundEnded(): void {
-    this.#feed((feeding) => feeding.roundEnded(this.#isFeeding()), false);
-  }
-
-  #isFeeding(): boolean {
-    const counters = this.#target.counters();
-    return counters !== null && counters.queuedPages + counters.queuedZeroPages > 0;
-  }
-
-  #feed(choose: (feeding: Feeding) => PagesToFeed | null, isLast: boolean): void {
-    const feeding = this.#feeding;
-    if (feeding === null) return;
-    this.#hear(feeding);
-    const chosen = choose(feeding);
-    if (chosen !== null) this.#target.feed(chosen.pages, chosen.zeros, isLast);
-  }
-
-  #hear(feeding: Feeding): void {
-    this.#pages.takeLanded(this.#news);
-    feeding.landed(this.#news);
-    this.#news.clear();
-  }
-
-  #report(): void {
-    const feeding = this.#feeding;
-    const counters = this.#target.counters();
-    if (feeding === null || counters === null) return;
-    this.#hear(feeding);
-    const { fedPages, busyUs, queuedPages, queuedZeroPages } = counters;
-    this.#options.incoming.onReturn(
-      encodeReport({
-        round: this.#rounds,
-        unfedPages: feeding.unfedPages() + queuedPages + queuedZeroPages,
-        loadBytesPerSec: busyUs > 0 ? (fedPages * PAGE_BYTES * 1e6) / busyUs : 0,
-      }),
-    );
-  }
+/** The RAM is the first blocks, if a source with NUMA nodes put them there, or the one of its size. */
+function firstPageOf(ramBytes: number, blockBytes: readonly number[]): number | null {
+  const bytesBefore = (end: number) =>
+    blockBytes.slice(0, end).reduce((sum, bytes) => sum + bytes, 0);
+  if (blockBytes.some((_, at) => at > 0 && bytesBefore(at + 1) === ramBytes)) return 0;
+  const at = blockBytes.indexOf(ramBytes);
+  return at < 0 || at !== blockBytes.lastIndexOf(ramBytes) ? null : bytesBefore(at) / PAGE_BYTES;
 }
 
 function unplaced(why: string): DwcpError {
@@ -333,8 +219,4 @@ function unplaced(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
     hint: "Check the destination's free memory, and its kernel log for an out-of-memory kill.",
   });
-}
-
-function badStream(what: string): DwcpError {
-  return protocolViolation(`invalid migration stream from the source: ${what}`);
 }

@@ -4,22 +4,30 @@ import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { digestOfZeros, digestsIn, NEVER } from '../digests/landed-digests.ts';
-import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
+import { ofPrivateMemory, openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { presentPages } from '../direct/touched-pages.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import type { Qmp } from '../qmp.ts';
+import { findNumaBlocks, type NumaBlock } from './numa-blocks.ts';
 
 interface Ram {
   readonly pid: number;
   readonly memoryBytes: number;
 }
 
+interface RamPart {
+  readonly ram: RamDigests;
+  readonly pageCount: number;
+}
+
 export class SourceDigests implements MemoryDigests {
   readonly uncompared: string | null;
+  readonly blocks: readonly string[];
   readonly #guest: Ram;
+  readonly #nodes: readonly NumaBlock[];
   readonly #key: DigestKey;
   readonly #excusesDiscards: boolean;
-  #ram: RamDigests | null = null;
+  #parts: readonly RamPart[] | null = null;
 
   static async of(guest: Ram, qmp: Pick<Qmp, 'ask'>, key: DigestKey): Promise<SourceDigests> {
     const sizes = await qmp.ask<{ readonly 'plugged-memory'?: number }>(
@@ -31,6 +39,7 @@ export class SourceDigests implements MemoryDigests {
     );
     return new SourceDigests(guest, key, {
       hasBalloon,
+      nodes: await findNumaBlocks(qmp, guest.memoryBytes),
       hasModules: (sizes['plugged-memory'] ?? 0) > 0,
     });
   }
@@ -38,10 +47,16 @@ export class SourceDigests implements MemoryDigests {
   private constructor(
     guest: Ram,
     key: DigestKey,
-    vm: { readonly hasBalloon: boolean; readonly hasModules: boolean },
+    vm: {
+      readonly hasBalloon: boolean;
+      readonly hasModules: boolean;
+      readonly nodes: readonly NumaBlock[];
+    },
   ) {
     this.uncompared = vm.hasModules ? 'memory modules are verified only on the direct path' : null;
+    this.blocks = vm.nodes.map(({ name }) => name);
     this.#guest = guest;
+    this.#nodes = vm.nodes;
     this.#key = key;
     // Pages that the guest gave to its balloon get a marker instead of a digest. Without a digest
     // key, the destination runs an older release, which would mistake that marker for a digest.
@@ -52,21 +67,39 @@ export class SourceDigests implements MemoryDigests {
     complete(async () => this.#read(firstPage, pageCount), done);
   }
 
+  #read(firstPage: number, pageCount: number): Uint8Array {
+    this.#parts ??= this.#open();
+    const digests: Uint8Array[] = [];
+    let first = firstPage;
+    for (const part of this.#parts) {
+      const [from, to] = [Math.max(0, first), Math.min(part.pageCount, first + pageCount)];
+      if (from < to) digests.push(this.#readPart(part.ram, from, to - from));
+      first -= part.pageCount;
+    }
+    return Buffer.concat(digests);
+  }
+
+  #open(): readonly RamPart[] {
+    const { pid, memoryBytes } = this.#guest;
+    if (this.#nodes.length === 0) {
+      return [{ ram: openRamDigests(pid, memoryBytes), pageCount: memoryBytes / PAGE_BYTES }];
+    }
+    return this.#nodes.map(({ address, sizeBytes }) => ({
+      ram: ofPrivateMemory(pid, address),
+      pageCount: sizeBytes / PAGE_BYTES,
+    }));
+  }
+
   /**
    * QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
    * content no longer matters, so it gets a marker digest that matches any page.
    */
-  #read(firstPage: number, pageCount: number): Uint8Array {
-    const { pid, memoryBytes } = this.#guest;
-    this.#ram ??= openRamDigests(pid, memoryBytes);
-    if (!this.#excusesDiscards) return this.#ram.read(firstPage, pageCount, this.#key);
-    const present = presentPages(
-      pid,
-      this.#ram.address + BigInt(firstPage * PAGE_BYTES),
-      pageCount,
-    );
+  #readPart(ram: RamDigests, firstPage: number, pageCount: number): Uint8Array {
+    if (!this.#excusesDiscards) return ram.read(firstPage, pageCount, this.#key);
+    const address = ram.address + BigInt(firstPage * PAGE_BYTES);
+    const present = presentPages(this.#guest.pid, address, pageCount);
     const ofZeros = digestOfZeros(this.#key);
-    const digests = digestsIn(this.#ram.read(firstPage, pageCount, this.#key));
+    const digests = digestsIn(ram.read(firstPage, pageCount, this.#key));
     const marked = digests.map((digest, at) =>
       digest === ofZeros && !present[at] ? NEVER : digest,
     );
@@ -74,6 +107,6 @@ export class SourceDigests implements MemoryDigests {
   }
 
   close(): void {
-    this.#ram?.close();
+    for (const { ram } of this.#parts ?? []) ram.close();
   }
 }

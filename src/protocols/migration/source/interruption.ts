@@ -17,6 +17,9 @@ import { nextRound } from './rounds.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
+/** Each new start sends all memory again, so a destination QEMU that always dies ends the migration. */
+const START_OVERS_MAX = 3;
+
 /** The phases that wait for a broken link to recover. Earlier phases have no progress to lose. */
 const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
   'opening',
@@ -115,11 +118,13 @@ function goesOnIn({ phase, options }: SourceState): boolean {
 /**
  * Whether the broken link to the destination caused `error`; if so, marks the transfer as lost. The
  * error code alone does not tell, because QEMU may report its broken migration stream first. The
- * loss of a dedicated connection starts the copy over, whether or not the link is down too.
+ * loss of a dedicated connection or of the destination QEMU starts the copy over, whether or not the
+ * link is down too.
  */
 export function isOfLink(state: SourceState, error: DwcpError): boolean {
   if (error instanceof StartOver && state.wantAbort === null) {
-    if (state.phase === 'precopy') startOver(state, error.message);
+    const mayStartOver = state.phase === 'precopy' && state.startOvers < START_OVERS_MAX;
+    if (mayStartOver) startOver(state, error.message);
     if (state.phase === 'reattaching') return true;
   }
   if (state.cut === null || !goesOnIn(state)) return false;

@@ -71,6 +71,7 @@ export function reattachAfterRestart(state: SourceState): void {
 export function startOver(state: SourceState, reason: string): void {
   state.isReattaching = true;
   state.startOverReason = reason;
+  state.startOvers += 1;
   state.note('starting over', reason);
   state.enter('reattaching', `starting the copy over, because ${reason}`);
   beginAgain(state);

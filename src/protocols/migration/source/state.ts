@@ -70,6 +70,7 @@ export class SourceState {
   readonly hold: HoldState | null;
   /** Why the copy started over, after which it uses no dedicated connection. */
   startOverReason: string | null = null;
+  startOvers = 0;
   remainingBytes = 0;
   etaMs: Interval | null = null;
   stoppedAtUs: number | null = null;

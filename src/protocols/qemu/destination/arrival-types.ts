@@ -55,8 +55,7 @@ export type Ending = 'arrivePaused' | 'suspend' | 'discard' | 'detach';
 export type Failure = DwcpError | string;
 
 /**
- * In these inputs, `isRepeatable` is true if the migration stream could still be replayed in full
- * to a replacement QEMU.
+ * In these inputs, `isRepeatable` is true if a replacement QEMU could still get the whole VM.
  */
 export type ArrivalInput =
   | Exclude<ProcessInput<ArrivalTag>, { readonly type: 'exited' }>
@@ -88,7 +87,7 @@ export type ArrivalEffect =
   | { readonly type: 'relaunch' }
   /**
    * Directs the migration stream to the replacement QEMU, and subscribes to its events. Answered by
-   * `reconnected`.
+   * `reconnected`, whose value is a `Replacement`.
    */
   | { readonly type: 'reconnect' }
   /** Records that the migration is over and the VM belongs to this host. Answered by `settled`. */

@@ -78,7 +78,7 @@ function take(state: ArrivalState, input: ArrivalInput): void {
 function revoked(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (state.load !== 'revoking') return;
   if (!outcome.ok) return fail(state, outcome.error);
-  if (state.hasGivenUp) return state.answerLoad(GONE);
+  if (state.hasGivenUp || state.awaitsStartOver) return state.answerLoad(GONE);
   state.load = 'waiting';
   noteProgress(state);
 }

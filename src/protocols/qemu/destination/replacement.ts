@@ -1,9 +1,9 @@
 /**
- * Replaces a destination QEMU that died during a migration. The received pages are kept outside
- * that process, in shared RAM files or in the agent's buffer, so the source need not send them
- * again.
+ * Replaces a destination QEMU that died during a migration. On the direct path the received pages
+ * stay in shared RAM files. Pages of QEMU's stream die with the process, so the source starts over.
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
+import { START_OVER } from '../../vmm/return-path.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
 import type { Failure } from './arrival-types.ts';
 import { resume } from './resume.ts';
@@ -48,16 +48,20 @@ export function relaunched(
   if (state.phase.is('closing')) return finishClosing(state);
   if (!outcome.ok) return tryAgain(state, outcome.error);
   // Device state that the source sent during the restart went to the dead QEMU and is lost.
-  if (state.options.isDirect && !mayReplace(state, isRepeatable)) return state.giveUp(GONE);
+  if (!mayReplace(state, isRepeatable)) return state.giveUp(GONE);
   state.returnPath.replaced();
   state.emit({ type: 'reconnect' });
 }
 
 export function reconnected(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) return tryAgain(state, outcome.error);
+  state.awaitsStartOver = outcome.value === 'startsOver';
+  // A source that has sent everything has paused the VM, and no longer starts over.
+  if (state.awaitsStartOver && state.load !== 'unasked') return state.giveUp(GONE);
   const isFirst = state.phase.is('starting');
   state.phase.enter('receiving');
   state.emit(isFirst ? { type: 'reportStarted' } : { type: 'reportReplaced', failure: GONE });
+  if (state.awaitsStartOver) state.emit({ type: 'sendReturn', bytes: START_OVER });
   if (state.isResumeAsked) resume(state);
 }
 

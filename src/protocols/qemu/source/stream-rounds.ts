@@ -11,55 +11,24 @@ import { DESCRIPTOR_NAME } from '../../vmm/source/dedicated.ts';
 import { granted, refused, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type MigrationInfo, migrationInfo } from '../../vmm/status.ts';
 
-const PAGE_BYTES = 4096;
-/**
- * The share of the downtime limit that the destination QEMU may need for loading pages that have
- * arrived but are not loaded yet (its backlog).
- */
-const LOAD_SHARE = 0.5;
-/**
- * While the destination QEMU is too far behind in loading pages, a round is extended by extra
- * passes over the RAM. This is the delay before each, which lets the destination catch up.
- */
-const FEED_PAUSE_MS = 50;
-/**
- * A round ends anyway after this many extra passes in which the destination QEMU did not catch up.
- */
-const FEED_PASSES_MAX = 10;
-/**
- * How much the destination's estimated loading time must drop for an extra pass to count as
- * progress. It is absolute, because a large backlog shrinks by only a tiny share per pass.
- */
-const FEED_GAIN_MS = 5;
-
-type Phase = 'unstarted' | 'copying' | 'draining' | 'measuring' | 'awaitingLoad' | 'between';
+type Phase = 'unstarted' | 'copying' | 'draining' | 'measuring' | 'between';
 
 const TRANSITIONS: Transitions<Phase> = {
   unstarted: ['copying'],
   copying: ['draining', 'between'],
   draining: ['measuring', 'between'],
-  measuring: ['awaitingLoad', 'between'],
-  awaitingLoad: ['copying', 'between'],
+  measuring: ['between'],
   between: ['copying'],
 };
 
-export type RoundsTag = 'migrate' | 'roundCounts' | 'feed';
+export type RoundsTag = 'migrate' | 'roundCounts';
 
 export type CarrierEffect =
   | { readonly type: 'setReading'; readonly isReading: boolean }
   /** Answered with `carried` once every byte read from QEMU has reached the destination. */
   | { readonly type: 'drain' }
-  /**
-   * Ends the round in the stream's transport, and asks it how much is still unsent or unloaded.
-   * `pageCount` is the number of non-zero pages that QEMU sent in the round. Answered with
-   * `measured`.
-   */
-  | { readonly type: 'measure'; readonly pageCount: number }
-  /**
-   * Waits for the destination to report how many pages its QEMU has yet to load. Answered with
-   * `loadKnown`.
-   */
-  | { readonly type: 'awaitLoad' }
+  /** Asks the stream's transport how much is still unsent. Answered with `measured`. */
+  | { readonly type: 'measure' }
   /** Asks for the state of the link and any dedicated connection. Answered with `linkChecked`. */
   | { readonly type: 'checkLink' };
 
@@ -67,8 +36,6 @@ export interface Measurement {
   readonly nowUs: number;
   /** The bytes that were read from the source QEMU but have not reached the destination yet. */
   readonly waitingBytes: number;
-  /** The time that the destination QEMU needs to load the pages that have already arrived. */
-  readonly loadMs: number;
 }
 
 export interface RoundsOptions {
@@ -76,7 +43,6 @@ export interface RoundsOptions {
   readonly route: StreamRoute;
   /** The VM runs, and QEMU will not begin the switchover until somebody pauses it. */
   readonly waitsForPause?: boolean;
-  readonly maxDowntimeMs: number;
 }
 
 type Effects = readonly (ProcessEffect<RoundsTag> | CarrierEffect | SourceEffect<never>)[];
@@ -93,17 +59,9 @@ export class StreamRounds {
   #roundsDone = 0;
   #startedUs = 0;
   #hasQemuPaused = false;
-  /** Consecutive extra passes of this round that did not shrink the destination's backlog. */
-  #fruitlessPasses = 0;
-  #leastLoadMs = Infinity;
-  #report: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: false };
-  /**
-   * QEMU's page counters: all pages when the last round ended, all pages when last measured, and
-   * non-zero pages when last measured.
-   */
+  /** QEMU's count of pages when the last round ended, and when last measured. */
   #pagesBefore = 0;
   #pagesMeasured = 0;
-  #normalPagesMeasured = 0;
 
   constructor(options: RoundsOptions) {
     this.#options = options;
@@ -126,8 +84,6 @@ export class StreamRounds {
     const copiesOn = route !== 'whole';
     this.#endsAtPass = Math.max(this.#roundsDone + 2, copiesOn ? this.#pass + 1 : 0);
     this.#startedUs = nowUs;
-    this.#fruitlessPasses = 0;
-    this.#leastLoadMs = Infinity;
     const uri = route === 'dedicated' ? `fd:${DESCRIPTOR_NAME}` : `unix:${socketPath}`;
     return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drain();
   }
@@ -161,10 +117,8 @@ export class StreamRounds {
   measure(answer: unknown): Effects {
     this.info = migrationInfo(answer);
     const { normalPages, zeroPages } = this.info;
-    const pageCount = Math.max(0, normalPages - this.#normalPagesMeasured);
-    this.#normalPagesMeasured = normalPages;
     this.#pagesMeasured = normalPages + zeroPages;
-    return [{ type: 'measure', pageCount }];
+    return [{ type: 'measure' }];
   }
 
   reportOf(startedUs: number, { nowUs, waitingBytes }: Measurement): RoundReport {
@@ -178,30 +132,11 @@ export class StreamRounds {
 
   measured(measurement: Measurement): Effects {
     if (!this.#phases.is('measuring')) return [];
-    const { loadMs } = measurement;
-    this.#report = this.reportOf(this.#startedUs, measurement);
-    if (!this.#isTooMuch(loadMs)) return this.#end(loadMs);
-    // The destination seems too far behind in loading pages, but that estimate may be stale. Keep
-    // the VM running and wait for the destination's next report.
-    this.#phases.enter('awaitingLoad');
-    return [{ type: 'awaitLoad' }];
-  }
-
-  /**
-   * Takes the destination's new estimate of its loading time. If that is too long, extends the
-   * round by another pass after a delay, so that the destination can catch up. Gives up when extra
-   * passes stop helping.
-   */
-  loadKnown(loadMs: number): Effects {
-    if (!this.#phases.is('awaitingLoad')) return [];
-    this.#fruitlessPasses =
-      loadMs < this.#leastLoadMs - FEED_GAIN_MS ? 0 : this.#fruitlessPasses + 1;
-    if (!this.#isTooMuch(loadMs) || this.#fruitlessPasses > FEED_PASSES_MAX)
-      return this.#end(loadMs);
-    this.#phases.enter('copying');
-    this.#leastLoadMs = Math.min(loadMs, this.#leastLoadMs);
-    this.#endsAtPass = this.#pass + 1;
-    return [{ type: 'setTimer', tag: 'feed', afterMs: FEED_PAUSE_MS }];
+    const report = this.reportOf(this.#startedUs, measurement);
+    this.#phases.enter('between');
+    this.#roundsDone += 1;
+    this.#pagesBefore = this.#pagesMeasured;
+    return [READ, granted('round', report)];
   }
 
   fail(error: DwcpError): Effects {
@@ -219,22 +154,5 @@ export class StreamRounds {
     if (!isDue || !this.#phases.is('copying')) return [];
     this.#phases.enter('draining');
     return [{ type: 'setReading', isReading: false }, { type: 'drain' }];
-  }
-
-  #isTooMuch(loadMs: number): boolean {
-    return !this.#hasQemuPaused && loadMs > this.#options.maxDowntimeMs * LOAD_SHARE;
-  }
-
-  #end(loadMs: number): Effects {
-    this.#phases.enter('between');
-    this.#roundsDone += 1;
-    this.#pagesBefore = this.#pagesMeasured;
-    const { sentPages, elapsedUs, remainingBytes } = this.#report;
-    // Pages that the destination QEMU has yet to load add to the downtime just as unsent bytes do.
-    const loadBytes = Math.ceil((loadMs * sentPages * PAGE_BYTES * 1000) / elapsedUs);
-    return [
-      READ,
-      granted('round', { ...this.#report, remainingBytes: remainingBytes + loadBytes }),
-    ];
   }
 }

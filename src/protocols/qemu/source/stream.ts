@@ -10,8 +10,8 @@ import { assert, unreachable } from '../../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { StartOver } from '../../migration/errors.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
-import { mayStartOver, type StreamRoute } from '../../vmm/source/data-path.ts';
-import { type LinkState, needsEngine, needsPages } from '../../vmm/source/dedicated.ts';
+import type { StreamRoute } from '../../vmm/source/data-path.ts';
+import { type LinkState, needsEngine } from '../../vmm/source/dedicated.ts';
 import {
   endedEarly,
   granted,
@@ -49,7 +49,6 @@ export type StreamInput =
   | { readonly type: 'round' | 'stopAndCopy'; readonly nowUs: number }
   | { readonly type: 'opened' | 'fence' | 'stopForPostcopy' | 'postcopy' | 'carried' | 'close' }
   | { readonly type: 'measured'; readonly measurement: Measurement }
-  | { readonly type: 'loadKnown'; readonly loadMs: number }
   | {
       readonly type: 'linkChecked';
       readonly link: LinkState;
@@ -102,8 +101,6 @@ export class StreamSource {
         return this.#rounds.carried();
       case 'measured':
         return this.#measured(input.measurement);
-      case 'loadKnown':
-        return this.#rounds.loadKnown(input.loadMs);
       case 'stopAndCopy':
         this.#pauseAskedUs = input.nowUs;
         return [{ type: 'setReading', isReading: true }, ...this.#switchover.pause(input.type)];
@@ -118,8 +115,7 @@ export class StreamSource {
         return this.#answered(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'startPostcopy') return this.#postcopy.ask();
-        if (input.tag === 'feed') return [{ type: 'setReading', isReading: true }];
-        if (!mayStartOver(this.#route)) return this.#sample();
+        if (this.#route !== 'dedicated') return this.#sample();
         return [...this.#sample(), { type: 'checkLink' }];
       case 'event':
         return this.#happened(input.event);
@@ -131,7 +127,7 @@ export class StreamSource {
         return [NO_MORE_SAMPLES, ...this.#postcopy.fail(input.error)];
       case 'close':
         this.#isClosed = true;
-        return [NO_MORE_SAMPLES, { type: 'cancelTimer', tag: 'feed' }];
+        return [NO_MORE_SAMPLES];
       default:
         return unreachable(input);
     }
@@ -165,7 +161,7 @@ export class StreamSource {
 
   /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
   #linkChecked(link: LinkState, sent: DedicatedCounters | undefined): Effects {
-    const need = this.#route === 'dedicated' ? needsEngine(link, sent) : needsPages(link);
+    const need = needsEngine(link, sent);
     return need !== null && this.#rounds.isInRound ? this.#fail(new StartOver(need)) : [];
   }
 

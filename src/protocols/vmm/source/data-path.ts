@@ -1,7 +1,6 @@
 /** The source's choice of the data path for a VM's memory. */
 import type { MemoryPath } from '../../../ports/hypervisor.ts';
 import type { QemuEndpoint } from '../endpoint.ts';
-import { stagingBytes } from '../staging.ts';
 import { type LinkState, needsEngine } from './dedicated.ts';
 
 export interface DataPathFacts {
@@ -25,7 +24,6 @@ export interface PreparedFacts extends LinkState {
    * only if the source asked for that.
    */
   readonly offer: QemuEndpoint['memory'];
-  readonly memoryBytes: number;
   /** Both hosts trust the network, so the link is unencrypted, and it runs over TCP. */
   readonly isPlainTcp: boolean;
   /** The benchmark baseline was asked for, which only the engine has. */
@@ -33,16 +31,8 @@ export interface PreparedFacts extends LinkState {
   readonly copiesDisks: boolean;
   /** QEMU's stream has dirty bitmaps in it, so dwcp cannot parse it. Default false. */
   readonly hasBitmaps?: boolean;
-  /** Why a dedicated connection failed in this migration, as a clause for the result. */
+  /** Why an earlier attempt of this migration failed, as a clause for the result. */
   readonly setback: string | null;
-  /** Memory is compared after the VM has resumed. */
-  readonly comparesAfter: boolean;
-  /** This host has enough free memory for a second copy of the VM's RAM. */
-  readonly hasRoom: boolean;
-  /** That copy is so large that only compression justifies it. */
-  readonly isCostlyToStage: boolean;
-  /** The destination digests the pages of a stream that is not staged. Older releases do not. */
-  readonly hasDigestKey: boolean;
   /** QEMU lets dwcp decide when the VM pauses for switchover. See {@link awaitsSwitchover}. */
   readonly awaitsSwitchover: boolean;
 }
@@ -50,15 +40,10 @@ export interface PreparedFacts extends LinkState {
 /**
  * How QEMU's migration stream reaches the destination.
  * - `whole`: unparsed, through dwcp's engine.
- * - `staged`: dwcp takes the pages out and sends them itself, with a buffer on each host.
- * - `wholeWhileRaw`: as `whole`, but the copy starts over as `staged` if the link compresses.
+ * - `pages`: dwcp takes the pages out, sends them itself, and writes them into the destination's RAM.
  * - `dedicated`: QEMU writes it to a connection of its own, past the engine.
  */
-export type StreamRoute = 'whole' | 'staged' | 'wholeWhileRaw' | 'dedicated';
-
-export function mayStartOver(route: StreamRoute): boolean {
-  return route === 'wholeWhileRaw' || route === 'dedicated';
-}
+export type StreamRoute = 'whole' | 'pages' | 'dedicated';
 
 export interface DataPath {
   readonly memory: MemoryPath;
@@ -70,6 +55,9 @@ export interface DataPath {
 const DIRECT: DataPath = { memory: { dataPath: 'direct', reason: null }, route: 'whole' };
 const NOT_OFFERED =
   'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
+
+const NO_PAGES =
+  "uncompressed, because the destination's release is older or its agent may not write to QEMU's memory";
 
 export function chooseDataPath(facts: DataPathFacts): DataPath {
   const { obstacle, prepared } = facts;
@@ -89,8 +77,11 @@ function viaStream(reason: string, route: StreamRoute): DataPath {
 /** Chooses what carries QEMU's stream. On an unencrypted link, the reason says so too. */
 function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFacts): DataPath {
   const { offer, setback, isPlainTcp } = prepared;
-  const throughEngine = (why: string): DataPath =>
-    viaStream(why, facts.mayPostcopy ? 'whole' : engineRoute(prepared));
+  const takesPages = offer.path === 'stream' && offer.takesPages;
+  const throughEngine = (why: string): DataPath => {
+    if (facts.mayPostcopy) return viaStream(why, 'whole');
+    return takesPages ? viaStream(why, 'pages') : viaStream(`${why}; ${NO_PAGES}`, 'whole');
+  };
   if (prepared.hasBitmaps) return viaStream(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
   if (setback !== null) return throughEngine(`${reason}; ${setback}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
@@ -112,33 +103,6 @@ function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFac
   };
 }
 
-function engineRoute(prepared: PreparedFacts): StreamRoute {
-  if (prepared.setback === null && stagesLater(prepared)) return 'wholeWhileRaw';
-  return stagesPages(prepared) ? 'staged' : 'whole';
-}
-
-/**
- * Whether dwcp should take the pages out of QEMU's migration stream and send them itself. That
- * costs an extra copy, so it is done only if pages are to be compressed or verified after the
- * switchover, or if the copy has started over.
- */
-function stagesPages(prepared: PreparedFacts): boolean {
-  const pays = prepared.comparesAfter || !prepared.isRaw || prepared.setback !== null;
-  return pays && canStage(prepared);
-}
-
-/** Whether staging waits until the link compresses. Disks would start over with the memory. */
-function stagesLater(prepared: PreparedFacts): boolean {
-  const { isRaw, isCostlyToStage, hasDigestKey, copiesDisks, isBaseline } = prepared;
-  const mayWait = hasDigestKey && !copiesDisks && !isBaseline;
-  return isRaw && isCostlyToStage && mayWait && canStage(prepared);
-}
-
-function canStage({ offer, memoryBytes, hasRoom, awaitsSwitchover }: PreparedFacts): boolean {
-  const isOffered = offer.path === 'stream' && offer.stagingBytes === stagingBytes(memoryBytes);
-  return isOffered && hasRoom && awaitsSwitchover;
-}
-
 /**
  * From this machine type version on, QEMU waits for the destination's switchover acknowledgement
  * only if a device asks for it, or if the legacy property `AS_BEFORE` is set.
@@ -146,22 +110,13 @@ function canStage({ offer, memoryBytes, hasRoom, awaitsSwitchover }: PreparedFac
 const NEW_SWITCHOVER = [11, 1] as const;
 const AS_BEFORE = 'migration.switchover-ack-legacy=on';
 
-/**
- * True when QEMU lets dwcp decide when the VM pauses. Only then may pages queue outside the stream. QEMU cannot see
- * that queue, and by itself would pause the VM too early.
- */
+/** True when QEMU lets dwcp decide when the VM pauses. */
 export function awaitsSwitchover(
   capabilities: readonly string[],
   machine: string,
   args: readonly string[],
 ): boolean {
   return capabilities.includes('switchover-ack') && machineAwaits(machine, args);
-}
-
-/** The warning for private RAM that only its machine type keeps from being compressed, or null. */
-export function uncompressedWarning(machine: string, args: readonly string[]): string | null {
-  if (machineAwaits(machine, args)) return null;
-  return `with the machine type ${machine}, private RAM is sent uncompressed; start the VM with shared RAM, or with -global ${AS_BEFORE}`;
 }
 
 function machineAwaits(machine: string, args: readonly string[]): boolean {

@@ -27,18 +27,10 @@ const START_OVER_BELOW_BYTES_PER_SEC = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
 const MEASURED_US = 2_000_000;
 
-/**
- * Why the link needs the pages taken out of the stream now, or null if it does not. An operator who
- * lowers a limit midway wants less traffic, and not a second copy.
- */
-export function needsPages(link: LinkState): string | null {
-  return link.isRaw || link.encodesForLimit ? null : 'the link compresses';
-}
-
 /** Why the link needs the engine now, or null if it does not. */
 export function needsEngine(link: LinkState, sent?: DedicatedCounters): string | null {
   if (link.isLimited || link.encodesForLimit) return 'the link has a bandwidth limit';
-  if (!link.isRaw) return needsPages(link);
+  if (!link.isRaw) return 'the link compresses';
   if (sent === undefined || sent.networkUs < MEASURED_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
   if (bytesPerSec >= START_OVER_BELOW_BYTES_PER_SEC) return null;

@@ -6,30 +6,22 @@ import {
   type DataPath,
   type DataPathFacts,
   type PreparedFacts,
-  uncompressedWarning,
 } from '../../../../src/protocols/vmm/source/data-path.ts';
-import { stagingBytes } from '../../../../src/protocols/vmm/staging.ts';
 
-const MEMORY_BYTES = 2 ** 30;
 const PLAIN: DataPathFacts = {
   obstacle: null,
   isFlagOn: () => true,
   mayPostcopy: false,
   prepared: null,
 };
-const STAGED: PreparedFacts = {
-  offer: { path: 'stream', stagingBytes: stagingBytes(MEMORY_BYTES), reason: 'its own reason' },
-  memoryBytes: MEMORY_BYTES,
+const PREPARED: PreparedFacts = {
+  offer: { path: 'stream', takesPages: true, reason: 'its own reason' },
   isRaw: false,
   isLimited: false,
   isPlainTcp: false,
   isBaseline: false,
   copiesDisks: false,
   setback: null,
-  comparesAfter: false,
-  hasRoom: true,
-  isCostlyToStage: false,
-  hasDigestKey: true,
   awaitsSwitchover: true,
 };
 
@@ -41,42 +33,25 @@ test('each obstacle to the direct path is named, and the flag is evaluated last'
   assert.equal(reason({ isFlagOn, obstacle: 'private RAM', mayPostcopy: true }), 'private RAM');
   assert.match(reason({ isFlagOn, mayPostcopy: true }), /post-copy/);
   assert.match(reason({ isFlagOn: () => false }), /flag direct-memory/);
-  assert.equal(reason({ prepared: STAGED }), 'its own reason');
-  const older = { path: 'stream', stagingBytes: null, reason: null } as const;
-  assert.match(reason({ prepared: { ...STAGED, offer: older } }), /its release is older/);
+  assert.equal(reason({ prepared: PREPARED }), 'its own reason');
+  const older = { path: 'stream', takesPages: false, reason: null } as const;
+  assert.match(reason({ prepared: { ...PREPARED, offer: older } }), /its release is older/);
 });
 
-test('pages are staged only where both hosts can and it pays', () => {
-  const byPages = (prepared: Partial<PreparedFacts>, mayPostcopy = false): boolean =>
-    chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...STAGED, ...prepared } }).route ===
-    'staged';
-  assert.equal(byPages({}), true);
-  assert.equal(byPages({}, true), false);
-  assert.equal(byPages({ isRaw: true }), false);
-  assert.equal(byPages({ isRaw: true, comparesAfter: true }), true);
-  assert.equal(byPages({ hasRoom: false }), false);
-  assert.equal(byPages({ awaitsSwitchover: false }), false);
-  assert.equal(byPages({ memoryBytes: 2 * MEMORY_BYTES }), false);
-});
-
-test('a large VM is staged only once the link compresses, if it can start over then', () => {
-  const large = { ...STAGED, isCostlyToStage: true, isRaw: true, comparesAfter: true };
-  const form = (change: Partial<PreparedFacts>, mayPostcopy = false): string => {
-    return chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...large, ...change } }).route;
-  };
-  assert.equal(form({}), 'wholeWhileRaw');
-  assert.equal(form({ isPlainTcp: true, isLimited: true }), 'wholeWhileRaw');
-  assert.equal(form({ isRaw: false }), 'staged');
-  assert.equal(form({ setback: 'it started over', comparesAfter: false }), 'staged');
-  assert.equal(form({ hasDigestKey: false }), 'staged', 'an older release verifies only those');
-  assert.equal(form({ copiesDisks: true }), 'staged');
-  assert.equal(form({ hasRoom: false }), 'whole');
-  assert.equal(form({}, true), 'whole');
+test('pages are taken out of the stream on every link, unless the stream must stay whole', () => {
+  const route = (prepared: Partial<PreparedFacts>, mayPostcopy = false): string =>
+    chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...PREPARED, ...prepared } }).route;
+  for (const change of [{}, { isRaw: true }, { copiesDisks: true }, { awaitsSwitchover: false }]) {
+    assert.equal(route(change), 'pages');
+  }
+  assert.equal(route({}, true), 'whole');
+  assert.equal(route({ hasBitmaps: true }), 'whole');
+  assert.equal(route({ offer: { path: 'stream', takesPages: false, reason: null } }), 'whole');
 });
 
 test('only a fast, unencrypted link gets a dedicated connection, and the reason says why not', () => {
-  const offer = { path: 'stream', stagingBytes: null, reason: null } as const;
-  const fast = { ...STAGED, offer: { ...offer, ticket: 7 }, isRaw: true, isPlainTcp: true };
+  const offer = { path: 'stream', takesPages: true, reason: null } as const;
+  const fast = { ...PREPARED, offer: { ...offer, ticket: 7 }, isRaw: true, isPlainTcp: true };
   const choose = (change: Partial<PreparedFacts>, mayPostcopy = false): DataPath =>
     chooseDataPath({
       ...PLAIN,
@@ -84,7 +59,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and the reason 
       mayPostcopy,
       prepared: { ...fast, ...change },
     });
-  assert.deepEqual(choose({ comparesAfter: true }), {
+  assert.deepEqual(choose({}), {
     memory: { dataPath: 'stream', reason: 'private; over a dedicated connection' },
     route: 'dedicated',
     ticket: 7,
@@ -115,11 +90,4 @@ test('QEMU leaves the switchover to us from 8.1 on, until machine version 11.1',
   assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1-machine', []), false, 'as QMP names it');
   const args = ['-global', 'migration.switchover-ack-legacy=on'];
   assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1', args), true);
-});
-
-test('warns of uncompressed RAM from machine type 11.1 on, unless the legacy property is set', () => {
-  const legacy = ['-global', 'migration.switchover-ack-legacy=on'];
-  assert.ok(uncompressedWarning('pc-q35-11.1', [])?.endsWith(legacy.join(' ')));
-  assert.equal(uncompressedWarning('pc-q35-11.1', legacy), null);
-  assert.equal(uncompressedWarning('pc-q35-11.0', []), null);
 });

@@ -6,7 +6,6 @@ import {
   StreamSource,
   type StreamTag,
 } from '../../../../src/protocols/qemu/source/stream.ts';
-import type { LinkState } from '../../../../src/protocols/vmm/source/dedicated.ts';
 import { DwcpError } from '../../../../src/util/errors.ts';
 import { Bench, REFUSAL, TIMEOUT } from './bench.ts';
 
@@ -15,13 +14,13 @@ type Stream = Bench<StreamTag, StreamInput>;
 const STOP_AND_COPY = { type: 'stopAndCopy', nowUs: 0 } as const;
 
 function opened(): Stream {
-  const options = { socketPath: '/out', route: 'staged' as const, maxDowntimeMs: 100 };
+  const options = { socketPath: '/out', route: 'pages' as const };
   const bench: Stream = new Bench(new StreamSource('vm', false, options));
   return bench.send({ type: 'opened' });
 }
 
-function measure(bench: Stream, loadMs = 0): Stream {
-  const measurement = { nowUs: 1_000, waitingBytes: 0, loadMs };
+function measure(bench: Stream): Stream {
+  const measurement = { nowUs: 1_000, waitingBytes: 0 };
   return bench.answer('query-migrate').send({ type: 'measured', measurement });
 }
 
@@ -67,9 +66,8 @@ test('a VM that its operator paused a moment ago arrives paused', () => {
 test('a switchover that a waiting QEMU begins shows that somebody else paused the VM', () => {
   const options = {
     socketPath: '/out',
-    route: 'staged' as const,
+    route: 'pages' as const,
     waitsForPause: true,
-    maxDowntimeMs: 100,
   };
   const waiting = (): Stream => new Bench(new StreamSource('vm', false, options));
   const staysPaused = (bench: Stream): unknown => {
@@ -123,19 +121,8 @@ test("QEMU's own pause ends the round, also when the first query about it timed 
   assert.deepEqual(measure(bench.send({ type: 'carried' })).results, ['round ok']);
 });
 
-test("a round goes on while the destination's backlog is too large, until passes stop helping", () => {
-  const bench = opened().send({ type: 'round', nowUs: 0 }).answer('migrate');
-  let pass = 1;
-  while (bench.results.length === 0 && pass < 100) {
-    pass += 1;
-    measure(bench.event('MIGRATION_PASS', { pass }).send({ type: 'carried' }), 80);
-    bench.send({ type: 'loadKnown', loadMs: 80 });
-  }
-  assert.deepEqual([pass, bench.results], [13, ['round ok']]);
-});
-
 function dedicated(): Stream {
-  const options = { socketPath: '/out', route: 'dedicated' as const, maxDowntimeMs: 100 };
+  const options = { socketPath: '/out', route: 'dedicated' as const };
   return new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options));
 }
 
@@ -172,19 +159,6 @@ test("a dedicated connection that breaks starts the copy over, but an operator's
     );
   assert.match(after('failed') ?? '', /^the dedicated connection broke .*Broken pipe/);
   assert.equal(after('cancelled'), null);
-});
-
-test('a stream that is to be staged later starts over for compression, but not for a limit', () => {
-  const options = { socketPath: '/out', route: 'wholeWhileRaw' as const, maxDowntimeMs: 100 };
-  const after = (link: Omit<LinkState, 'isLimited'>): string | null =>
-    startsOver(
-      new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options))
-        .send({ type: 'round', nowUs: 0 })
-        .send({ type: 'linkChecked', link: { ...link, isLimited: true }, sent: undefined }),
-    );
-  assert.equal(after({ isRaw: true }), null);
-  assert.equal(after({ isRaw: false }), 'the link compresses');
-  assert.equal(after({ isRaw: false, encodesForLimit: true }), null);
 });
 
 test("a pause that two passes follow is the operator's, even if QEMU finishes before it is read", () => {

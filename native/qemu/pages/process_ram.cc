@@ -1,0 +1,147 @@
+#include "qemu/pages/process_ram.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <mutex>
+#include <string>
+
+#include "memory/page_kernels.h"
+
+namespace dwcp::qemu {
+namespace {
+
+// So many pages are read back at once. They should stay in the processor's cache.
+constexpr uint64_t kReadBackPages = 32;
+constexpr uint64_t kPagemapPages = 512;
+constexpr uint64_t kPresentOrSwapped = uint64_t{3} << 62;
+constexpr uint8_t kZeroPage[kPageBytes] = {};
+
+int OpenProcFile(pid_t pid, const char* name) {
+  return open(("/proc/" + std::to_string(pid) + "/" + name).c_str(), O_RDONLY | O_CLOEXEC);
+}
+
+iovec Pages(uint64_t address, uint64_t count) {
+  return {reinterpret_cast<void*>(address), count * kPageBytes};
+}
+
+// A short count means that the kernel could not provide a page.
+int ErrorOf(ssize_t copied, uint64_t pages) {
+  if (copied == static_cast<ssize_t>(pages * kPageBytes)) return 0;
+  return copied < 0 ? errno : EFAULT;
+}
+
+}  // namespace
+
+ProcessRam::ProcessRam(pid_t pid, std::vector<MappedBlock> blocks)
+    : pid_(pid),
+      blocks_(std::move(blocks)),
+      memory_fd_(OpenProcFile(pid, "mem")),
+      pagemap_fd_(OpenProcFile(pid, "pagemap")) {}
+
+ProcessRam::~ProcessRam() {
+  if (memory_fd_ >= 0) close(memory_fd_);
+  if (pagemap_fd_ >= 0) close(pagemap_fd_);
+}
+
+uint64_t ProcessRam::size_bytes() const {
+  uint64_t pages = 0;
+  for (const MappedBlock& block : blocks_) pages += block.pages;
+  return pages * kPageBytes;
+}
+
+template <typename Work>
+int ProcessRam::ForEachPart(uint64_t first, uint64_t count, Work work) const {
+  for (const MappedBlock& block : blocks_) {
+    if (first >= block.pages) {
+      first -= block.pages;
+      continue;
+    }
+    const uint64_t part = std::min(count, block.pages - first);
+    const int error = work(block, block.address + first * kPageBytes, part);
+    if (error != 0 || part == count) return error;
+    count -= part;
+    first = 0;
+  }
+  return ERANGE;
+}
+
+template <typename Work>
+int ProcessRam::Change(uint64_t first, uint64_t count, Work work) {
+  std::shared_lock<std::shared_mutex> lock(seal_mutex_);
+  if (is_sealed_ || is_gone_) return 0;
+  const int error = ForEachPart(first, count, work);
+  if (error == ESRCH) is_gone_ = true;
+  return error == ESRCH ? 0 : error;
+}
+
+int ProcessRam::Read(uint64_t page, uint8_t* to) {
+  return ForEachPart(page, 1, [&](const MappedBlock&, uint64_t address, uint64_t) {
+    const ssize_t got = pread(memory_fd_, to, kPageBytes, static_cast<off_t>(address));
+    if (got != 0) return ErrorOf(got, 1);
+    // The process is gone.
+    std::fill_n(to, kPageBytes, 0);
+    return 0;
+  });
+}
+
+int ProcessRam::Write(uint64_t first, uint64_t count, const uint8_t* bytes) {
+  return Change(first, count, [&](const MappedBlock&, uint64_t address, uint64_t part) {
+    const uint8_t* from = bytes;
+    bytes += part * kPageBytes;
+    return WriteAt(address, part, from);
+  });
+}
+
+int ProcessRam::Clear(uint64_t first, uint64_t count) {
+  return Change(first, count, [&](const MappedBlock& block, uint64_t address, uint64_t part) {
+    int error = 0;
+    for (uint64_t done = 0; done < part && error == 0; done += kPagemapPages) {
+      error = ClearAt(block, address + done * kPageBytes, std::min(kPagemapPages, part - done));
+    }
+    return error;
+  });
+}
+
+int ProcessRam::WriteAt(uint64_t address, uint64_t count, const uint8_t* bytes) const {
+  const iovec from = Pages(reinterpret_cast<uint64_t>(bytes), count), to = Pages(address, count);
+  return ErrorOf(process_vm_writev(pid_, &from, 1, &to, 1, 0), count);
+}
+
+// The pages almost always are zero already, and writing would allocate them. So only those that may
+// hold data are read, and only those that do are written.
+int ProcessRam::ClearAt(const MappedBlock& block, uint64_t address, uint64_t count) const {
+  uint64_t entries[kPagemapPages];
+  const auto entry_bytes = static_cast<ssize_t>(count * sizeof entries[0]);
+  const auto offset = static_cast<off_t>(address / kPageBytes * sizeof entries[0]);
+  if (!block.is_anonymous || pread(pagemap_fd_, entries, entry_bytes, offset) != entry_bytes) {
+    std::fill_n(entries, count, kPresentOrSwapped);
+  }
+  alignas(64) uint8_t found[kReadBackPages][kPageBytes];
+  for (uint64_t at = 0; at < count;) {
+    uint64_t run = 0;
+    while (run < kReadBackPages && at + run < count && entries[at + run] & kPresentOrSwapped) run++;
+    if (run == 0) {
+      at++;
+      continue;
+    }
+    const iovec from = Pages(address + at * kPageBytes, run), to{found, from.iov_len};
+    int error = ErrorOf(process_vm_readv(pid_, &to, 1, &from, 1, 0), run);
+    for (uint64_t i = 0; i < run && error == 0; i++, at++) {
+      if (!IsZeroPage(found[i])) error = WriteAt(address + at * kPageBytes, 1, kZeroPage);
+    }
+    if (error != 0) return error;
+  }
+  return 0;
+}
+
+bool ProcessRam::Seal() {
+  std::lock_guard<std::shared_mutex> lock(seal_mutex_);
+  is_sealed_ = true;
+  return !is_gone_;
+}
+
+}  // namespace dwcp::qemu

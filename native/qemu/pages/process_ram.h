@@ -1,0 +1,53 @@
+// RAM blocks in the memory of a QEMU process, read and written from outside. Their pages are
+// numbered through all blocks, in order.
+#pragma once
+#include <sys/types.h>
+
+#include <shared_mutex>
+#include <vector>
+
+#include "memory/region.h"
+
+namespace dwcp::qemu {
+
+struct MappedBlock {
+  uint64_t address;
+  uint64_t pages;
+  // The mapping has no file, so a page that is neither present nor swapped out is zero.
+  bool is_anonymous;
+};
+
+class ProcessRam final : public PageFile {
+ public:
+  ProcessRam(pid_t pid, std::vector<MappedBlock> blocks);
+  ~ProcessRam() override;
+
+  uint64_t size_bytes() const;
+  int Read(uint64_t page, uint8_t* to) override;
+  int Write(uint64_t first, uint64_t count, const uint8_t* bytes) override;
+  int Clear(uint64_t first, uint64_t count) override;
+  // Waits for the writes in progress, and ignores all later ones. A page that is resent late must
+  // not undo what the devices or the guest have written since. Returns false if a write found
+  // the process gone. Such a write is no error, because its death is noticed and reported
+  // elsewhere.
+  bool Seal();
+
+ private:
+  // Calls `work(block, address, count)` for each block's part of the pages, until one fails.
+  template <typename Work>
+  int ForEachPart(uint64_t first, uint64_t count, Work work) const;
+  template <typename Work>
+  int Change(uint64_t first, uint64_t count, Work work);
+  int WriteAt(uint64_t address, uint64_t count, const uint8_t* bytes) const;
+  int ClearAt(const MappedBlock& block, uint64_t address, uint64_t count) const;
+
+  const pid_t pid_;
+  const std::vector<MappedBlock> blocks_;
+  // These stay with the process even if its id is reused.
+  const int memory_fd_, pagemap_fd_;
+  std::shared_mutex seal_mutex_;
+  bool is_sealed_ = false;
+  std::atomic<bool> is_gone_{false};
+};
+
+}  // namespace dwcp::qemu

@@ -1,0 +1,232 @@
+/** The destination's end of QEMU's stream. These tests write the source's bytes themselves. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
+import { closeSync, existsSync, writeSync } from 'node:fs';
+import { Socket } from 'node:net';
+import { type TestContext, test } from 'node:test';
+import fc from 'fast-check';
+import { createPageSet, createRegion, digestPages, socketPair } from '../../../src/native.ts';
+import type { BulkLink } from '../../../src/ports/transport.ts';
+import { pagesTransferId } from '../../../src/protocols/vmm/transfer-ids.ts';
+import { dedicatedSocket } from '../../../src/transports/dedicated-socket.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
+import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
+import { changed, hiddenChanges } from '../../util/same-crc.ts';
+import { until } from '../../util/until.ts';
+import { dial, NO_BYTES, openFeeder, TRANSFER } from './ends.ts';
+import {
+  DEVICES,
+  headOf,
+  Loader,
+  PAGE_BYTES,
+  record,
+  startFakeQemu,
+  streamOf,
+  text,
+  word,
+} from './fake-qemu.ts';
+
+const [FED, LATE] = [randomBytes(PAGE_BYTES), randomBytes(PAGE_BYTES)];
+
+/** A frame of `native/qemu/control_stream.h`. */
+function frame(type: number, ...parts: readonly Buffer[]): Buffer {
+  const body = Buffer.concat(parts);
+  return Buffer.concat([Buffer.of(type), word(body.length).subarray(4), body]);
+}
+const layout = (bytes: number): Buffer => frame(1, word(2 * 2 ** 32 + 1), text('ram'), word(bytes));
+const ONE_PAGE = Buffer.concat([frame(2, headOf({ ram: 1 })), layout(PAGE_BYTES)]);
+
+function digestOf(content: Buffer): Buffer {
+  const region = createRegion({ name: 'page', sizeBytes: PAGE_BYTES });
+  writeSync(region.fd, content);
+  const digest = Buffer.from(digestPages(region, 0, 1, null, DIGEST_KEY));
+  region.close();
+  return digest;
+}
+
+/** A feeder for a VM of one page. `signals` emits `waits` when it finds that pages are missing. */
+async function onePage(t: TestContext) {
+  const qemu = startFakeQemu(t);
+  const pair = await pairUp({ streams: 1 });
+  pair.source.setCodecPolicy({ kind: 'adaptive' });
+  const signals = new EventEmitter();
+  const receivePages: BulkLink['receivePages'] = (options, listener) => {
+    const receiver = pair.target.receivePages(options, listener);
+    const hasLanded = (sequence: number) => {
+      const answer = receiver.hasLanded?.(sequence) ?? false;
+      signals.emit(answer ? 'passes' : 'waits');
+      return answer;
+    };
+    signals.emit('opened');
+    return { ...receiver, hasLanded };
+  };
+  const { feeder } = openFeeder(t, qemu, 1, { ...NO_BYTES, receivePages });
+  const control = dial(t, `${qemu.path}.c`);
+  control.write(ONE_PAGE);
+  await once(signals, 'opened');
+  const region = createRegion({ name: 'source', sizeBytes: PAGE_BYTES });
+  const sender = pair.source.sendPages(
+    { ...TRANSFER, transferId: pagesTransferId(TRANSFER.transferId), region },
+    (event) => (event.type === 'failed' ? signals.emit('error', event.error) : signals.emit('ack')),
+  );
+  t.after(() => {
+    sender.close();
+    region.close();
+    return pair.close();
+  });
+  /** Sends the page in one chunk. */
+  const send = async (content: Buffer): Promise<void> => {
+    writeSync(region.fd, content, 0, PAGE_BYTES, 0);
+    const pages = createPageSet(1);
+    pages.add(0);
+    sender.send(pages);
+    await once(signals, 'ack');
+  };
+  const endAt = (sequence: number) =>
+    control.write(Buffer.concat([frame(4, word(sequence)), DEVICES]));
+  const loaded = async () => {
+    await until(() => qemu.loader.bytes.includes(DEVICES), 'QEMU has the devices');
+    return [qemu.loader.ram().get('ram'), feeder.fedDigests()?.(0, 1)];
+  };
+  return { signals, send, endAt, loaded };
+}
+
+test('a page that arrives after the devices changes neither the RAM nor the digests', async (t) => {
+  const { send, endAt, loaded } = await onePage(t);
+  await send(FED);
+  endAt(1);
+  await loaded();
+  await send(LATE);
+  assert.deepEqual(await loaded(), [FED, digestOf(FED)]);
+});
+
+test('devices that overtake the last version of a page wait for it, though it keeps the CRC', async (t) => {
+  await fc.assert(
+    fc.asyncProperty(hiddenChanges, async (change) => {
+      const { signals, send, endAt, loaded } = await onePage(t);
+      const last = changed(FED, change);
+      await send(FED);
+      endAt(2);
+      await Promise.race([once(signals, 'waits'), once(signals, 'passes')]);
+      await send(last);
+      assert.deepEqual(await loaded(), [last, digestOf(last)]);
+    }),
+    { numRuns: 5 },
+  );
+});
+
+test('a control stream that makes no sense is refused', async (t) => {
+  const link = { ...NO_BYTES, receivePages: NO_BYTES.receiveBytes };
+  for (const bytes of [
+    ...[frame(9), frame(4, word(0)), Buffer.of(1, 255, 255, 255, 255)],
+    ...[frame(1, word(2 * 2 ** 32)), frame(1, word(3 * 2 ** 32 - 1))],
+    ...[layout(0), layout(PAGE_BYTES + 1), layout(2 ** 44)],
+    ...[frame(4), frame(4, word(0), word(0)), layout(PAGE_BYTES)].map((last) =>
+      Buffer.concat([ONE_PAGE, last]),
+    ),
+  ]) {
+    const qemu = startFakeQemu(t);
+    const { events } = openFeeder(t, qemu, 1, link);
+    dial(t, `${qemu.path}.c`).write(Buffer.concat([bytes, DEVICES]));
+    await until(() => events.length > 0, `${bytes.toString('hex')} is refused`);
+    assert.match(events.join(), /frame|layout/);
+    assert.ok(!qemu.loader.bytes.includes(DEVICES));
+  }
+});
+
+test('a link that is gone when QEMU is ready leaves no thread and no socket behind', async (t) => {
+  const qemu = startFakeQemu(t);
+  const receiveBytes = (): never => {
+    throw new DwcpError('ERR_DWCP_CLOSED', 'the link was closed');
+  };
+  assert.throws(() => openFeeder(t, qemu, 1, { receiveBytes }), { code: 'ERR_DWCP_CLOSED' });
+  assert.equal(existsSync(`${qemu.path}.c`), false);
+  const socket = await qemu.socket;
+  await until(() => socket.readableEnded, "QEMU's socket is closed");
+});
+
+async function passWhole(t: TestContext, stream: Buffer) {
+  const qemu = startFakeQemu(t);
+  const { feeder } = openFeeder(t, qemu, 1, NO_BYTES);
+  dial(t, `${qemu.path}.c`).end(stream);
+  await until(() => qemu.loader.bytes.length >= stream.length, 'it has arrived');
+  assert.ok(qemu.loader.bytes.equals(stream));
+  return feeder.fedDigests()?.(0, 1);
+}
+
+test('an unparsed stream is digested on its way, and the RAM is found by its size', async (t) => {
+  // With this many versions, some are split across two reads.
+  const records = [...Array<Buffer>(200).fill(LATE), FED].map((page) => record('ram', 0, page));
+  assert.deepEqual(await passWhole(t, streamOf({ module: 9, ram: 1 }, records)), digestOf(FED));
+});
+
+const RECORDS = [record('ram', 0, FED)];
+for (const [what, stream] of Object.entries({
+  'ends within its RAM': streamOf({ ram: 1 }, RECORDS).subarray(0, -1 - DEVICES.length),
+  'has two blocks of the size of the RAM': streamOf({ other: 1, ram: 1 }, RECORDS),
+  'has no block of the size of the RAM': streamOf({ ram: 2 }, RECORDS),
+})) {
+  test(`an unparsed stream that ${what} gives no digests`, async (t) => {
+    assert.equal(await passWhole(t, stream), undefined);
+  });
+}
+
+const PAGES = 331;
+const BLOCKS = { ram: PAGES, rom: 1 };
+
+/** Sends `stream` over a dedicated connection, to a destination whose RAM is full of old data. */
+async function overConnection(t: TestContext, stream: Buffer) {
+  const qemu = startFakeQemu(t, { oldByte: 0xee });
+  const ram = qemu.loader.addBlock('ram', PAGES * PAGE_BYTES);
+  const { feeder, events } = openFeeder(t, qemu, PAGES, NO_BYTES);
+  const [near, far] = socketPair();
+  const take = feeder.allowConnection() ?? assert.fail('the RAM was not found');
+  take(dedicatedSocket(near));
+  closeSync(near);
+  const source = new Socket({ fd: far }).on('error', () => {});
+  t.after(() => source.destroy());
+  source.write(stream);
+  const { loader } = qemu;
+  await until(() => loader.bytes.includes(DEVICES) || events.length > 0, 'the stream has ended');
+  return { ram, feeder, events, loader };
+}
+
+test('from a dedicated connection, the RAM gets the last version of each page, and QEMU the rest', async (t) => {
+  const records: Buffer[] = [];
+  const rom = record('rom', 0, randomBytes(PAGE_BYTES));
+  // Three passes give every order of data and zeros. Many pages are split across two reads.
+  for (let page = 0; page < PAGES; page += 1) {
+    for (const pass of [1, 2, 4]) {
+      records.push(record('ram', page, (page & pass) === 0 ? undefined : randomBytes(PAGE_BYTES)));
+    }
+    if (page === 100) records.push(rom);
+  }
+  const stream = streamOf(BLOCKS, records);
+  const { ram, feeder, events, loader } = await overConnection(t, stream);
+  assert.deepEqual(events, []);
+  assert.ok(
+    loader
+      .ram()
+      .get('ram')
+      ?.equals(new Loader(t).push(stream).ram().get('ram') ?? FED),
+  );
+  assert.ok(loader.bytes.equals(streamOf(BLOCKS, [rom])));
+  const digests = Buffer.from(digestPages(ram, 0, PAGES, null, DIGEST_KEY));
+  assert.deepEqual(feeder.fedDigests()?.(0, PAGES), digests);
+  assert.equal(feeder.isRepeatable, false);
+});
+
+test('from a dedicated connection, a page outside the RAM keeps the devices from QEMU', async (t) => {
+  const stream = streamOf(BLOCKS, [record('ram', 0), record('ram', PAGES)]);
+  const { events, loader } = await overConnection(t, stream);
+  assert.match(events.join(), /a page is outside every RAM block/);
+  assert.ok(!loader.bytes.includes(DEVICES));
+});
+
+test('from a dedicated connection, a stream whose first page cannot be parsed is not changed', async (t) => {
+  const stream = streamOf(BLOCKS, [word(0x800), record('ram', 0, FED)]);
+  const { events, loader } = await overConnection(t, stream);
+  assert.deepEqual(events, []);
+  assert.ok(loader.bytes.equals(stream));
+});

@@ -1,0 +1,152 @@
+/** QEMU's stream from the source's socket, through a real link, into the destination's RAM. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { digestPages } from '../../../src/native.ts';
+import { DIGEST_KEY } from '../../transports/bulk-pair.ts';
+import { until } from '../../util/until.ts';
+import { openPipeline } from './ends.ts';
+import {
+  DEVICES,
+  headOf,
+  Loader,
+  PAGE_BYTES,
+  partOf,
+  record,
+  recorded,
+  startFakeQemu,
+  streamOf,
+} from './fake-qemu.ts';
+
+function digestsOf(loader: Loader, names: readonly string[]): Buffer {
+  const digests = names.map((name) => {
+    const region = loader.blocks.get(name) ?? assert.fail(name);
+    return digestPages(region, 0, region.sizeBytes / PAGE_BYTES, null, DIGEST_KEY);
+  });
+  return Buffer.concat(digests);
+}
+
+function assertSameRam(loaded: Loader, wanted: Loader): void {
+  assert.deepEqual([...loaded.blocks.keys()], [...wanted.blocks.keys()]);
+  for (const [name, bytes] of wanted.ram()) {
+    assert.ok(loaded.ramAtDevices?.get(name)?.equals(bytes), `${name} is whole before the devices`);
+  }
+}
+
+for (const name of ['q35-return-path.0', 'pc-virtio.0', 'q35-blocks.0']) {
+  test(`the stream ${name} of a real QEMU makes the same machine`, async (t) => {
+    const wanted = new Loader(t).push(recorded(name));
+    const [largest] = [...wanted.blocks.values()].map(({ sizeBytes }) => sizeBytes / PAGE_BYTES);
+    const qemu = startFakeQemu(t, { oldByte: 0xee });
+    const { stream, events, carrier } = await openPipeline(t, qemu, { ramPages: largest ?? 0 });
+    stream.write(wanted.bytes.subarray(0, -1));
+    await until(() => qemu.loader.devices.length === wanted.devices.length - 1, 'it is loaded');
+    assert.deepEqual(events, [], 'the end is not seen early');
+    stream.write(wanted.bytes.subarray(-1));
+    await until(() => events.length > 0 && qemu.loader.devices.equals(wanted.devices), 'it ends');
+    assert.deepEqual(events, ['written']);
+    assertSameRam(qemu.loader, wanted);
+    assert.ok((carrier.counters().pages?.rawPages ?? 0) > 0, 'pages went outside the stream');
+  });
+}
+
+for (const encodes of [false, true]) {
+  test(`NUMA nodes of one size get the last version of each page (encoded: ${encodes})`, async (t) => {
+    const pages = 331;
+    const records: Buffer[] = [];
+    const base = randomBytes(PAGE_BYTES);
+    // Three passes give every order of data and zeros. Many pages are split across two reads.
+    for (const pass of [1, 2, 4]) {
+      for (const block of ['node0', 'rom', 'node1']) {
+        for (let page = 0; page < (block === 'rom' ? 2 : pages); page += 1) {
+          const content = Buffer.concat([randomBytes(16), base.subarray(16)]);
+          records.push(record(block, page, (page & pass) === 0 ? undefined : content));
+        }
+      }
+    }
+    const wanted = new Loader(t).push(streamOf({ node0: pages, rom: 2, node1: pages }, records));
+    const qemu = startFakeQemu(t, { oldByte: 0xee });
+    const ramBlocks = ['node1', 'node0'];
+    const options = { ramPages: 2 * pages, ramBlocks, encodes };
+    const { stream, events, feeder } = await openPipeline(t, qemu, options);
+    stream.write(wanted.bytes);
+    await until(() => qemu.loader.devices.equals(DEVICES) || events.length > 0, 'it is loaded');
+    assert.deepEqual(events, []);
+    assertSameRam(qemu.loader, wanted);
+    assert.ok(qemu.loader.bytes.length < 16 * PAGE_BYTES, 'QEMU loaded no page of the nodes');
+    assert.deepEqual(feeder.fedDigests()?.(0, 2 * pages), digestsOf(wanted, ramBlocks));
+  });
+}
+
+test('the source holds few pages while the destination takes none, and sends them later', async (t) => {
+  const pages = 4096;
+  const content = randomBytes(PAGE_BYTES);
+  const qemu = startFakeQemu(t, { isPaused: true });
+  const { stream, carrier } = await openPipeline(t, qemu, { ramPages: pages });
+  stream.write(headOf({ ram: pages }));
+  stream.write(partOf(Array.from({ length: pages }, (_, page) => record('ram', page, content))));
+  await until(() => carrier.counters().waitingBytes > 0, 'pages wait');
+  let isCarried = false;
+  carrier.whenCarried(() => {
+    isCarried = true;
+  });
+  await delay(100);
+  assert.ok(carrier.counters().waitingBytes <= 2.5 * 2 ** 20);
+  assert.equal(isCarried, false);
+  (await qemu.socket).resume();
+  await until(() => isCarried && carrier.counters().pages?.rawPages === pages, 'all is sent');
+});
+
+for (const [what, bytes] of Object.entries({
+  'is not understood': recorded('q35-virtio-mem.0'),
+  'is cut before its first page': recorded('q35-blocks.0').subarray(0, 100),
+})) {
+  test(`a stream that ${what} passes through byte for byte`, async (t) => {
+    const qemu = startFakeQemu(t);
+    const { stream, carrier } = await openPipeline(t, qemu, { ramPages: 1 });
+    stream.end(bytes);
+    await until(() => qemu.loader.bytes.length >= bytes.length, 'it has arrived');
+    assert.ok(qemu.loader.bytes.equals(bytes));
+    assert.equal(carrier.counters().pages, null);
+  });
+}
+
+test('a stream that breaks its format among the pages fails, and gives no devices away', async (t) => {
+  const qemu = startFakeQemu(t);
+  const { stream, events } = await openPipeline(t, qemu, { ramPages: 8 });
+  stream.write(streamOf({ ram: 8 }, [record('ram', 0), record('ram', 8)]));
+  await until(() => events.length > 0 && qemu.loader.blocks.size > 0, 'it has failed');
+  assert.match(events.join(), /a page is outside every RAM block/);
+  assert.ok(!qemu.loader.bytes.includes(DEVICES));
+});
+
+test('a QEMU that dies before the stream begins is replaced, and the next gets all of it', async (t) => {
+  const [first, second] = [startFakeQemu(t), startFakeQemu(t)];
+  const { stream, events, feeder } = await openPipeline(t, first, { ramPages: 8 });
+  (await first.socket).destroy();
+  await until(() => events.includes('lost'), 'its death is noticed');
+  const wanted = new Loader(t).push(streamOf({ ram: 8 }, [record('ram', 3, randomBytes(4096))]));
+  stream.write(wanted.bytes);
+  assert.equal(feeder.replace(second.path), 'continues');
+  await until(() => second.loader.devices.equals(DEVICES), 'it is loaded');
+  assertSameRam(second.loader, wanted);
+});
+
+test('a QEMU that dies with its pages needs a new stream, and the old one is not blocked', async (t) => {
+  const [first, second] = [startFakeQemu(t), startFakeQemu(t)];
+  const { stream, events, feeder, carrier } = await openPipeline(t, first, { ramPages: 8 });
+  const send = async (page: number): Promise<void> => {
+    stream.write(partOf([record('ram', page, Buffer.alloc(PAGE_BYTES, 1))]));
+    const isSent = () => carrier.counters().pages?.rawPages === page + 1;
+    await until(() => isSent() && carrier.counters().waitingBytes === 0, 'the page has arrived');
+  };
+  stream.write(headOf({ ram: 8 }));
+  await send(0);
+  (await first.socket).destroy();
+  await until(() => events.includes('lost'), 'its death is noticed');
+  await send(1);
+  assert.equal(first.loader.ram().get('ram')?.[PAGE_BYTES], 0, 'its process id may be reused');
+  assert.equal(feeder.isRepeatable, true);
+  assert.equal(feeder.replace(second.path), 'startsOver');
+});
