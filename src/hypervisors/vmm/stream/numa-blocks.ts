@@ -10,20 +10,20 @@ export interface NumaBlock {
   readonly sizeBytes: number;
 }
 
-/** Below this guest address, some RAM is visible only in system management mode. */
-const PLAIN_RAM_FROM = 1n << 20n;
 /** A line of `info mtree -f`: the first guest address, the region's name, and the offset in it. */
 const RAM_RANGE = /^ *(\w+)-\w+ \(prio -?\d+, ram\): (\S+)(?: @(\w+))?/gm;
+/** The end of the answer to `gpa2hva`: the region's name, and the address in QEMU. */
+const HOST_ADDRESS = /\((\S+)\) is (0x[0-9a-f]+)/;
 
 /** Empty unless several blocks make up the VM's base memory, and each of them is found. */
 export async function findNumaBlocks(
   qmp: Pick<Qmp, 'ask'>,
   memoryBytes: number,
 ): Promise<readonly NumaBlock[]> {
-  const backends = listOf(await qmp.ask('query-memdev')).map(fieldsOf);
+  const backends = listOf(await qmp.ask('query-memdev'));
   if (backends.length < 2) return [];
   const modules = listOf(await qmp.ask('query-memory-devices'));
-  const ofModules = modules.map((module) => fieldsOf(fieldsOf(module)['data'])['memdev']);
+  const ofModules = modules.map((module) => fieldsOf(module['data'])['memdev']);
   const monitor = async (line: string): Promise<string> =>
     String(await qmp.ask('human-monitor-command', { 'command-line': line }));
   const ranges = [...(await monitor('info mtree -f')).matchAll(RAM_RANGE)];
@@ -31,13 +31,10 @@ export async function findNumaBlocks(
   for (const { id, size } of backends) {
     const path = `/objects/${id}`;
     const [, start, name, offset = '0'] =
-      ranges.find(
-        ([, from, region]) =>
-          (region === id || region === path) && BigInt(`0x${from}`) >= PLAIN_RAM_FROM,
-      ) ?? [];
+      ranges.find(([, , region]) => region === id || region === path) ?? [];
     if (name === undefined || ofModules.includes(path)) continue;
-    const [, mapped] = / is (0x[0-9a-f]+)/.exec(await monitor(`gpa2hva 0x${start}`)) ?? [];
-    if (mapped === undefined) return [];
+    const [, found, mapped = ''] = HOST_ADDRESS.exec(await monitor(`gpa2hva 0x${start}`)) ?? [];
+    if (found !== name) return [];
     const address = BigInt(mapped) - BigInt(`0x${offset}`);
     blocks.push({ name, address, sizeBytes: numberOf(size) ?? 0 });
   }
