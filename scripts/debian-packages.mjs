@@ -67,6 +67,14 @@ function madeOnce(name, wanted, needed, suite) {
   });
 }
 
+/** The record of each package in Debian's archive, as text. */
+export function packageRecords() {
+  return locked(() => {
+    updateLists(null);
+    return runApt('apt-cache', ['dumpavail']).trim().split('\n\n');
+  });
+}
+
 /** The lines of sources.list for a release with its updates, and for further suites. */
 export function sourcesOf(release, others = []) {
   const line = (archive, suite) =>

@@ -6,13 +6,11 @@ import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept, type Form, listOf } from '../../src/util/input/form.ts';
 import { amount, whole, word } from '../../src/util/input/number.ts';
-import { formatBytes, parseBytes } from '../../src/util/units.ts';
+import { parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
 import { benchDocument, verdicts } from '../harness.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
 import { onShapedLink } from '../migration/namespaces.ts';
-import { totalCpuMs } from '../migration/process-meter.ts';
-import type { VmMove } from '../migration/qemu-run.ts';
 import { inVmFolder } from '../migration/vm-folder.ts';
 import { chosen } from '../settings.ts';
 import { withGuestLan } from '../wan/guest-lan.ts';
@@ -20,33 +18,38 @@ import {
   CASE_NAMES,
   type Case,
   caseOf,
+  DOMAIN_CASE,
   ENCRYPTIONS,
+  type GuestName,
   keyOf,
-  LINK_BITS_PER_SEC,
   type Workload,
 } from './cases.ts';
+import { domainResult } from './domain.ts';
 import type { HeadlinePlan, HeadlineReport, Measured } from './lab.ts';
 import { caseResult } from './results.ts';
+import { describeMove } from './run-text.ts';
+import { serverFiles } from './server.ts';
 
 const MIB = 2 ** 20;
 const WHOLE = {
-  cases: CASE_NAMES.join(','),
-  runs: '5',
-  size: '4GiB',
-  writes: '200MiB/s',
-  small: '1GiB',
-  'real-size': '1GiB',
-  encryption: 'on,off',
+  cases: [...CASE_NAMES, DOMAIN_CASE].join(','),
+  runs: '3',
+  size: '2GiB',
+  writes: '50MiB/s',
+  small: '0',
+  'real-size': '512MiB',
+  encryption: 'on',
   mode: 'auto',
   peers: 'on',
-  channels: '2,4,8',
+  channels: '2,4',
 };
 const QUICK: typeof WHOLE = {
   ...WHOLE,
+  // Building the Debian server takes minutes.
+  cases: CASE_NAMES.filter((name) => !name.startsWith('server')).join(','),
   runs: '1',
   size: '256MiB',
   writes: '12MiB/s',
-  small: '0',
   'real-size': '160MiB',
   channels: '2',
 };
@@ -77,22 +80,29 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
     encryptions: list('encryption', word(ENCRYPTIONS)),
     channels: list('channels', whole({ min: 1, max: 64 })),
   };
-  const cases = list('cases', word(CASE_NAMES)).map((name) => caseOf(name, workload));
-  const sides = sidesOf(cases, accept(word(['on', 'off']), 'peers', set.peers) === 'on');
+  const names = list('cases', word([...CASE_NAMES, DOMAIN_CASE] as const));
+  const cases = names.flatMap((name) => (name === DOMAIN_CASE ? [] : [caseOf(name, workload)]));
+  const hasPeers = accept(word(['on', 'off']), 'peers', set.peers) === 'on';
+  const sides = sidesOf(cases, hasPeers);
   const rounds = accept(whole({ min: 1, max: 100 }), 'runs', set.runs);
   const askedBytes = set.small === '0' ? 0 : accept(GUEST_SIZE, 'small', set.small);
   const smallBytes = askedBytes < workload.memoryBytes ? askedBytes : 0;
   requireMounts();
-  const needsLink = sides.some(({ guest }) => guest === 'key-value');
+  const needsLink = sides.some(({ link }) => link !== undefined);
+  const needs = (...guests: readonly GuestName[]) =>
+    sides.some(({ guest }) => guests.includes(guest));
   // Downloads happen now, because the link's namespaces have no outside network.
   const { qemu } = await linuxMachine('counter', workload.memoryBytes, '');
-  if (needsLink) await linuxMachine('kv', workload.keyValueBytes, '');
-  options.onProgress('booting and filling the guests');
+  if (needs('key-value')) await linuxMachine('kv', workload.keyValueBytes, '');
+  options.onProgress('preparing the guests, which takes minutes the first time');
+  const server = needs('server', 'shifted-server') ? await serverFiles() : null;
   const measured = await inVmFolder((folder) => {
-    const plan = { folder, qemu, workload, sides, rounds, smallBytes, link: null };
+    const plan = { folder, qemu, workload, sides, rounds, smallBytes, server, network: null };
     return needsLink ? measureOnLink(plan, options) : measure(plan, [], options);
   });
   const results = cases.map((of) => caseResult(of, measured, workload.memoryBytes - smallBytes));
+  if (names.includes(DOMAIN_CASE))
+    results.push(await domainResult(server ?? (await serverFiles()), hasPeers, options.onProgress));
   for (const line of verdicts(results)) options.onProgress(line);
   return benchDocument('headline', results);
 }
@@ -116,13 +126,10 @@ function requireMounts(): void {
 }
 
 function measureOnLink(plan: HeadlinePlan, options: BenchRunOptions): Promise<Measured> {
-  return onShapedLink(LINK_BITS_PER_SEC, (two) =>
-    withGuestLan(two, ({ enterClient }) => {
-      const { addresses, enter } = two;
-      const hosts = { addressB: addresses.b, enterB: enter.b, bytesPerSec: LINK_BITS_PER_SEC / 8 };
-      const link = { addressA: addresses.a, hosts, enterClient };
-      return measure({ ...plan, link }, enter.a, options);
-    }),
+  return onShapedLink(0, (two) =>
+    withGuestLan(two, (lan) =>
+      measure({ ...plan, network: { ...two, ...lan } }, two.enter.a, options),
+    ),
   );
 }
 
@@ -139,22 +146,12 @@ async function measure(
     else if (report.type === 'measured') measured = report;
     else {
       const when = report.isSmall ? 'small VM' : `round ${report.round} of ${plan.rounds}`;
-      const what = 'move' in report ? describeMove(report.move) : `failed: ${report.error}`;
-      onProgress(`${when}: ${report.key.split(',', 1)}, ${report.name}: ${what}`);
+      const lines = 'move' in report ? describeMove(report.move) : [`failed: ${report.error}`];
+      const [first, ...more] = lines;
+      onProgress(`${when}: ${report.key.split(',', 1)}, ${report.name}: ${first}`);
+      for (const line of more) onProgress(`    ${line}`);
     }
   });
   assert(measured !== undefined, 'the lab reported its migrations');
   return measured;
-}
-
-function describeMove(move: VmMove): string {
-  const { runningMs, wholeMs, downtimeMs, wireBytes, cpuMs, wholeCpuMs, agentBytes } = move;
-  const agents = `agents ${cpuMs.sourceAgent} + ${cpuMs.destinationAgent}, `;
-  const afterwards = totalCpuMs(wholeCpuMs) - totalCpuMs(cpuMs);
-  return (
-    `${Math.round(runningMs)} ms (source ended at ${Math.round(wholeMs)}), ` +
-    `downtime ${Math.round(downtimeMs)} ms, ${formatBytes(wireBytes)} sent; CPU ms: ` +
-    `${agentBytes > 0 ? agents : ''}QEMUs ${cpuMs.sourceQemu} + ${cpuMs.destinationQemu}, ` +
-    `afterwards ${afterwards}${agentBytes > 0 ? `; agent ${formatBytes(agentBytes)}` : ''}`
-  );
 }

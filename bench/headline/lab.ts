@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
-import { formatBytes } from '../../src/util/units.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
 import { cleanedUp } from '../interruption.ts';
 import { serveLabProcess } from '../migration/lab-process.ts';
+import { shapeLink, type TwoHosts } from '../migration/namespaces.ts';
 import { writeTlsKey } from '../migration/qemu-alone.ts';
 import {
   DOWNTIME_LIMIT_MS,
@@ -19,20 +19,18 @@ import {
   type VmMove,
   type VmRun,
 } from '../migration/qemu-run.ts';
-import { benchVm, serialFolderOf, withPrivateRam, withRamIn } from '../migration/qemu-vm.ts';
-import { tickWitness } from '../migration/witness.ts';
-import { clientWitness } from '../wan/client-witness.ts';
-import { saveGuest } from '../wan/guest.ts';
 import {
   type Encryption,
-  FILL_PERCENT,
-  type GuestName,
   keyOf,
+  type Link,
   type Ours,
   type Peer,
+  SERVER_BYTES,
   type Workload,
 } from './cases.ts';
+import { type Guests, keyValueGuests, serverGuests, writerGuests } from './guests.ts';
 import { type RoundEvent, runInTurns, type Side, type SideRuns } from './rounds.ts';
+import type { ServerFiles } from './server.ts';
 import { withWarmMemory } from './warm-memory.ts';
 
 export interface HeadlinePlan {
@@ -44,12 +42,10 @@ export interface HeadlinePlan {
   readonly rounds: number;
   /** The size of the VM that the agents migrate first, to show how their memory grows; 0 for none. */
   readonly smallBytes: number;
-  /** The shaped link of the key-value guest. Null if no side needs it. */
-  readonly link: {
-    readonly addressA: string;
-    readonly hosts: VmHosts;
-    readonly enterClient: readonly string[];
-  } | null;
+  /** The two hosts, and the host of the key-value guest's client. Null if all sides use loopback. */
+  readonly network: (TwoHosts & { readonly enterClient: readonly string[] }) | null;
+  /** Null if no side needs the Debian server. */
+  readonly server: ServerFiles | null;
 }
 
 export interface Measured {
@@ -63,49 +59,59 @@ export type HeadlineReport =
   | ({ readonly type: 'run'; readonly isSmall: boolean } & RoundEvent)
   | ({ readonly type: 'measured' } & Measured);
 
-/** Prepares the next migration of each kind of guest. */
-type Guests = Partial<Record<GuestName, (name: string) => VmRun>>;
 type Clusters = ReadonlyMap<Encryption, DemoCluster>;
 
 const LOOPBACK: VmHosts = { addressB: '127.0.0.1', enterB: [] };
-const KEY_VALUE_LOAD = { name: 'key-value', seed: 1, operationsPerSec: 200, writeShare: 0.25 };
 let runs = 0;
 
 async function runLab(plan: HeadlinePlan): Promise<void> {
-  const { folder, workload, smallBytes } = plan;
+  const { folder, workload, smallBytes, network, server } = plan;
   mountHugePages(plan);
   writeTlsKey(folder);
-  const local = plan.sides.filter(({ guest }) => guest !== 'key-value');
+  const local = plan.sides.filter(({ link }) => link === undefined);
+  const remote = plan.sides.filter(({ link }) => link !== undefined);
   const ours = local.filter((side) => !('tunings' in side));
   const hasSmall = ours.length > 0 && smallBytes > 0;
+  const onNote = (text: string): void => report({ type: 'note', text });
+  const site = { folder, ramDirectory: ramDirectory(plan), onNote };
   // The guests boot side by side, because each keeps one core busy.
-  const [writers, smallWriters, keyValue] = await Promise.all([
-    local.length > 0 ? saveWriter(plan, workload.memoryBytes) : {},
-    hasSmall ? saveWriter(plan, smallBytes) : {},
-    saveKeyValue(plan),
+  const [smallWriters, ...all] = await Promise.all([
+    hasSmall ? writerGuests(site, smallBytes, workload.dirtyBytesPerSec) : {},
+    local.length > 0 ? writerGuests(site, workload.memoryBytes, workload.dirtyBytesPerSec) : {},
+    network !== null && remote.some(({ guest }) => guest === 'key-value')
+      ? keyValueGuests(site, workload.keyValueBytes, network.enterClient)
+      : {},
+    server === null ? {} : serverGuests(site, server),
   ]);
+  const guests: Guests = Object.assign({}, ...all);
+  const measure = (sides: HeadlinePlan['sides'], clusters: Clusters, isSmall = false) =>
+    runInTurns(
+      sides.map((side) => sideOf(side, plan, isSmall ? smallWriters : guests, clusters)),
+      isSmall ? 1 : plan.rounds,
+      (event) => report({ type: 'run', isSmall, ...event }),
+    );
   const encryptions = [...new Set(ours.map(({ encryption }) => encryption))];
-  await withClusters(plan, encryptions, async (clusters) => {
-    const measure = (sides: HeadlinePlan['sides'], guests: Guests, isSmall: boolean) =>
-      runInTurns(
-        sides.map((side) => sideOf(side, plan, guests, clusters)),
-        isSmall ? 1 : plan.rounds,
-        (event) => report({ type: 'run', isSmall, ...event }),
-      );
-    await withWarmMemory(join(ramDirectory(plan), 'pool'), warmBytes(plan), async () => {
-      const small = await measure(hasSmall ? ours : [], smallWriters, true);
-      const sides = await measure(plan.sides, { ...writers, ...keyValue }, false);
+  const pool = join(ramDirectory(plan), 'pool');
+  // One after the other, so that the agents of the loopback cases do not burden the others.
+  const overLink = await withWarmMemory(pool, warmBytes(remote, workload), () =>
+    measure(remote, new Map()),
+  );
+  await withClusters(plan, encryptions, (clusters) =>
+    withWarmMemory(pool, warmBytes(local, workload), async () => {
+      const small = await measure(hasSmall ? ours : [], clusters, true);
+      const sides = [...overLink, ...(await measure(local, clusters))];
       report({ type: 'measured', sides, small });
-    });
-  });
+    }),
+  );
 }
 
 /** Enough for two QEMUs and the agents. dwcp's checks for free memory must pass without it. */
-function warmBytes({ sides, workload }: HeadlinePlan): number {
-  const sizes = sides.map(({ guest }) =>
-    guest === 'key-value' ? workload.keyValueBytes : workload.memoryBytes,
-  );
-  const vmBytes = Math.max(...sizes);
+function warmBytes(sides: HeadlinePlan['sides'], workload: Workload): number {
+  const sizes = sides.map(({ guest, link }) => {
+    if (link === undefined) return workload.memoryBytes;
+    return guest === 'key-value' ? workload.keyValueBytes : SERVER_BYTES;
+  });
+  const vmBytes = Math.max(0, ...sizes);
   return Math.max(0, Math.min(2.25 * vmBytes, freemem() - 3 * vmBytes));
 }
 
@@ -120,73 +126,48 @@ function ramDirectory({ folder }: HeadlinePlan): string {
   return join(folder, 'ram');
 }
 
-async function saveWriter(plan: HeadlinePlan, memoryBytes: number): Promise<Guests> {
-  const { folder, workload } = plan;
-  const saved = await benchVm(folder, {
-    memoryBytes,
-    dirtyBytesPerSec: workload.dirtyBytesPerSec,
-    fillPercent: FILL_PERCENT,
-    hasHugePages: false,
-    isSparse: false,
-  });
-  report({ type: 'note', text: `the guest of ${formatBytes(memoryBytes)} is filled and saved` });
-  const runOf = (vm: typeof saved) => (name: string) => ({
-    vm,
-    name,
-    folder,
-    hosts: LOOPBACK,
-    maxDowntimeMs: DOWNTIME_LIMIT_MS,
-    witness: () => tickWitness(serialFolderOf(folder, name)),
-  });
-  return {
-    shared: runOf(withRamIn(saved, ramDirectory(plan))),
-    private: runOf(withPrivateRam(saved)),
-  };
-}
-
-async function saveKeyValue(plan: HeadlinePlan): Promise<Guests> {
-  if (plan.link === null) return {};
-  const { folder, workload } = plan;
-  const { hosts, enterClient } = plan.link;
-  const memoryBytes = workload.keyValueBytes;
-  const saved = await saveGuest({ ...KEY_VALUE_LOAD, folder, memoryBytes, enterClient });
-  const used = `${Math.round(100 * saved.nonZeroShare)} % of its pages are not zero`;
-  report({ type: 'note', text: `the key-value guest is filled and saved: ${used}` });
-  const vm = withRamIn(saved, ramDirectory(plan));
-  const witness = () => clientWitness(saved, enterClient);
-  const run = { vm, folder, hosts, witness, maxDowntimeMs: DOWNTIME_LIMIT_MS };
-  return { 'key-value': (name) => ({ ...run, name }) };
-}
-
 function sideOf(side: Ours | Peer, plan: HeadlinePlan, guests: Guests, clusters: Clusters): Side {
-  const next = (): VmRun => {
+  const next = async (): Promise<VmRun> => {
     const prepare = guests[side.guest];
     assert(prepare !== undefined, `the ${side.guest} guest was saved`);
     runs += 1;
-    return prepare(`run-${runs}`);
+    const name = `run-${runs}`;
+    const hosts = side.link === undefined ? LOOPBACK : setUp(side.link, plan);
+    const run = { name, hosts, folder: plan.folder, maxDowntimeMs: DOWNTIME_LIMIT_MS };
+    return { ...run, ...(await prepare(name)) };
   };
+  const named = { key: keyOf(side), isOnce: side.isOnce ?? false };
   if (!('tunings' in side)) {
-    const migrate = () => moveByDwcp(side, next(), plan, clusters);
-    return { key: keyOf(side), candidates: [{ name: side.name, migrate }] };
+    const migrate = async () => moveByDwcp(side, await next(), plan, clusters);
+    return { ...named, candidates: [{ name: side.name, migrate }] };
   }
   const tls = side.encryption === 'on' ? { tlsDirectory: plan.folder } : {};
   const candidates = side.tunings.map(({ name, tuning }) => ({
     name,
-    migrate: () => moveByQemu(next(), { ...tuning, ...tls }),
+    migrate: async () => moveByQemu(await next(), { ...tuning, ...tls }),
   }));
-  return { key: keyOf(side), candidates };
+  return { ...named, candidates };
 }
 
-/** The key-value guest gets new agents each time, which know nothing about it or the link. */
+function setUp({ bitsPerSec, limitedBy }: Link, { network }: HeadlinePlan): VmHosts {
+  assert(network !== null, 'the two hosts exist');
+  const isShaped = limitedBy === 'shaper';
+  shapeLink(network, isShaped ? bitsPerSec : 0);
+  const rate = isShaped ? { bytesPerSec: bitsPerSec / 8 } : { maxBandwidth: bitsPerSec / 8 };
+  return { addressB: network.addresses.b, enterB: network.enter.b, ...rate };
+}
+
+/** A migration over a link gets new agents, which know nothing about the VM or the link. */
 async function moveByDwcp(
-  { guest, encryption, isHeld }: Ours,
+  { guest, link, encryption, isHeld }: Ours,
   run: VmRun,
   plan: HeadlinePlan,
   clusters: Clusters,
 ): Promise<VmMove> {
-  const way = { dataPath: guest === 'private' ? 'stream' : 'direct', isHeld } as const;
+  const hasSharedRam = guest === 'shared' || guest === 'key-value';
+  const way = { dataPath: hasSharedRam ? 'direct' : 'stream', isHeld } as const;
   const move = (cluster: DemoCluster) => moveByAgents(run, cluster, way);
-  if (guest === 'key-value') return await withCluster(plan, encryption, plan.link, move);
+  if (link !== undefined) return await withCluster(plan, encryption, plan.network, move);
   const cluster = clusters.get(encryption);
   assert(cluster !== undefined, `agents run with encryption ${encryption}`);
   return await move(cluster);
@@ -206,13 +187,13 @@ function withClusters(
 async function withCluster<T>(
   { qemu, workload }: HeadlinePlan,
   encryption: Encryption,
-  link: HeadlinePlan['link'],
+  network: HeadlinePlan['network'],
   work: (cluster: DemoCluster) => Promise<T>,
 ): Promise<T> {
   const stopping = new AbortController();
   const starting = startDemoCluster({
     settings: { qemu, link: { encryption, mode: workload.mode }, log: { level: 'error' } },
-    ...(link && onTwoHosts({ a: link.addressA, b: link.hosts.addressB }, link.hosts.enterB)),
+    ...(network && onTwoHosts(network.addresses, network.enter.b)),
     signal: stopping.signal,
   });
   const stop = async (): Promise<void> => {

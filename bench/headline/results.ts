@@ -8,9 +8,11 @@ import { atMost, pairwise } from '../statistics.ts';
 import { type Case, keyOf, type Match } from './cases.ts';
 import type { Measured } from './lab.ts';
 import type { SideRuns } from './rounds.ts';
+import { HOSTS, secondsPerGb, TIMELINE_PARTS } from './run-text.ts';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
+const LEAST = 0.001;
 const GROWTH_MIB_PER_GIB_MAX = 10;
 
 /** `furtherBytes` is how much larger the guest is than the small one. */
@@ -44,7 +46,14 @@ function matchResult(
   );
   const figure = (what: string, unit: string, of: (move: VmMove) => number): BenchResult => {
     const samples = ours.moves.map(of);
-    const theirs = peers.map((peer) => pairwise(peer.name, samples, peer.moves.map(of)));
+    // A cost can be too small to measure, and then has no ratio.
+    const theirs = peers.map((peer) =>
+      pairwise(
+        peer.name,
+        samples,
+        peer.moves.map((move) => Math.max(of(move), LEAST)),
+      ),
+    );
     return sideResult(`${name}: ${what}`, unit, false, samples, theirs);
   };
   const total = figure(match.work, 'ms', (move) => move.runningMs);
@@ -77,6 +86,31 @@ function matchResult(
     figure("time until the source has ended, with dwcp's comparison", 'ms', (move) => move.wholeMs),
     figure('processor time, guest included', 'ms', (move) => totalCpuMs(move.cpuMs)),
     figure('sent', 'bytes', (move) => move.wireBytes),
+    ...TIMELINE_PARTS.map(([key, part]) =>
+      figure(`timeline, ${part}`, 'ms', (move) => move.timeline[key]),
+    ),
+    ...HOSTS.flatMap((host) => [
+      figure(`processor time of the ${host}`, 's/GB', (move) =>
+        secondsPerGb(move.loads[host], move),
+      ),
+      figure(`processor time of the ${host}'s busiest thread`, 's/GB', (move) =>
+        secondsPerGb(move.loads[host].busiestThread, move),
+      ),
+    ]),
+    ...(ours.moves.some((move) => move.indexedBytes > 0)
+      ? [
+          alone(
+            'read from storage by the source',
+            'bytes',
+            ours.moves.map((move) => move.indexedBytes),
+          ),
+          alone(
+            'read from storage by the destination',
+            'bytes',
+            ours.moves.map((move) => move.referencedBytes),
+          ),
+        ]
+      : []),
     alone(
       "an agent's private memory",
       'bytes',

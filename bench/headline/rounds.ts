@@ -12,6 +12,8 @@ export interface Candidate {
 export interface Side {
   readonly key: string;
   readonly candidates: readonly Candidate[];
+  /** Runs in the first round only. */
+  readonly isOnce?: boolean;
 }
 
 export interface SideRuns {
@@ -31,6 +33,7 @@ export type RoundEvent = { readonly round: number; readonly key: string; readonl
 
 interface Race {
   readonly key: string;
+  readonly isOnce: boolean;
   runners: (Candidate & { readonly moves: VmMove[] })[];
   failures: number;
 }
@@ -47,14 +50,16 @@ export async function runInTurns(
   onEvent: (event: RoundEvent) => void,
 ): Promise<SideRuns[]> {
   const races = sides.map(
-    ({ key, candidates }): Race => ({
+    ({ key, candidates, isOnce = false }): Race => ({
       key,
+      isOnce,
       runners: candidates.map((candidate) => ({ ...candidate, moves: [] })),
       failures: 0,
     }),
   );
   for (let round = 1; round <= rounds; round += 1) {
     for (const race of round % 2 === 1 ? races : races.toReversed()) {
+      if (race.isOnce && round > 1) continue;
       for (const runner of race.runners) {
         runner.moves.push(await attempt(race, runner, round, onEvent));
       }

@@ -47,9 +47,19 @@ function connect(names: { readonly a: string; readonly b: string }, bitsPerSec: 
     ip('-n', name, 'address', 'add', `${ADDRESSES[host]}/30`, 'dev', 'wire');
     ip('-n', name, 'link', 'set', 'lo', 'up');
     ip('-n', name, 'link', 'set', 'wire', 'up');
-    const shape = ['tbf', 'rate', `${bitsPerSec}bit`, 'burst', BURST, 'latency', QUEUE_LATENCY];
-    run('tc', ['-n', name, 'qdisc', 'add', 'dev', 'wire', 'root', ...shape]);
   }
+  shapeLink(names, bitsPerSec);
+}
+
+/** Sets the rate in both directions. 0 lifts the limit. */
+export function shapeLink({ a, b }: Pick<TwoHosts, 'a' | 'b'>, bitsPerSec: number): void {
+  for (const name of [a, b]) run('tc', ['-n', name, ...shapeOf('wire', bitsPerSec)]);
+}
+
+/** The arguments of `tc` that limit what a device sends. */
+export function shapeOf(device: string, bitsPerSec: number): string[] {
+  const limited = ['tbf', 'rate', `${bitsPerSec}bit`, 'burst', BURST, 'latency', QUEUE_LATENCY];
+  return ['qdisc', 'replace', 'dev', device, 'root', ...(bitsPerSec > 0 ? limited : ['noqueue'])];
 }
 
 function ip(...args: readonly string[]): void {

@@ -1,4 +1,5 @@
 /** The processor time and private memory of the processes that take part in one migration. */
+import { readdirSync } from 'node:fs';
 import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
 
@@ -6,16 +7,33 @@ const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu
 const SAMPLE_EVERY_MS = 50;
 /** The unit of the times in /proc/PID/stat. */
 const TICK_MS = 10;
+const GUEST_THREAD = /^(?:ALL )?CPU/;
 
 type Role = (typeof ROLES)[number];
 
 /** User and system time in milliseconds. A QEMU's includes its guest. 0 for a process that took no part. */
 export type CpuTimes = Readonly<Record<Role, number>>;
 
+/** The processor time that a host spent on the migration. The guest's own does not count. */
+export interface HostLoad {
+  readonly cpuMs: number;
+  /** With enough cores, this thread sets the rate. */
+  readonly busiestThread: { readonly name: string; readonly cpuMs: number };
+}
+
+export type HostLoads = Readonly<Record<'source' | 'destination', HostLoad>>;
+
+interface Thread {
+  readonly name: string;
+  readonly startMs: number;
+  latestMs: number;
+}
+
 interface Metered {
   readonly pid: number;
   readonly startMs: number;
   latestMs: number;
+  readonly threads: Map<string, Thread>;
 }
 
 /** Samples in the background, because the source QEMU ends before its migration does. */
@@ -29,7 +47,9 @@ export class ProcessMeter {
       const pid = pids[role];
       if (pid === undefined) continue;
       const startMs = cpuMsOf(pid) ?? 0;
-      this.#processes.set(role, { pid, startMs, latestMs: startMs });
+      const metered = { pid, startMs, latestMs: startMs, threads: new Map() };
+      this.#processes.set(role, metered);
+      sampleThreads(metered, true);
     }
     this.#timer = setInterval(() => this.#sample(), SAMPLE_EVERY_MS);
   }
@@ -41,7 +61,8 @@ export class ProcessMeter {
 
   /** Adds a process unless it is known. It started during the measurement, so all its time counts. */
   join(role: Role, pid: number): void {
-    if (!this.#processes.has(role)) this.#processes.set(role, { pid, startMs: 0, latestMs: 0 });
+    if (this.#processes.has(role)) return;
+    this.#processes.set(role, { pid, startMs: 0, latestMs: 0, threads: new Map() });
   }
 
   cpuMs(): CpuTimes {
@@ -51,6 +72,31 @@ export class ProcessMeter {
       return latestMs - startMs;
     };
     return Object.fromEntries(ROLES.map((role) => [role, used(role)])) as CpuTimes;
+  }
+
+  hostLoads(): HostLoads {
+    const cpuMs = this.cpuMs();
+    for (const metered of this.#processes.values()) sampleThreads(metered);
+    const threadsOf = (role: Role, program: string) =>
+      [...(this.#processes.get(role)?.threads.values() ?? [])].map((thread) => ({
+        name: `${program} ${thread.name}`,
+        cpuMs: thread.latestMs - thread.startMs,
+        isGuest: GUEST_THREAD.test(thread.name),
+      }));
+    const loadOf = (agent: Role, qemu: Role): HostLoad => {
+      const threads = [...threadsOf(agent, 'agent'), ...threadsOf(qemu, 'QEMU')];
+      const guestMs = threads.reduce((sum, each) => sum + (each.isGuest ? each.cpuMs : 0), 0);
+      const [{ name, cpuMs: busiestMs } = { name: 'none', cpuMs: 0 }] = threads
+        .filter(({ isGuest }) => !isGuest)
+        .sort((one, other) => other.cpuMs - one.cpuMs);
+      // The process's time is rounded down to ticks, and a thread's is not.
+      const hostMs = Math.max(busiestMs, cpuMs[agent] + cpuMs[qemu] - guestMs);
+      return { cpuMs: hostMs, busiestThread: { name, cpuMs: busiestMs } };
+    };
+    return {
+      source: loadOf('sourceAgent', 'sourceQemu'),
+      destination: loadOf('destinationAgent', 'destinationQemu'),
+    };
   }
 
   close(): void {
@@ -64,12 +110,35 @@ export class ProcessMeter {
       metered.latestMs = cpuMs;
       if (role === 'sourceAgent' || role === 'destinationAgent')
         this.#agentBytes = Math.max(this.#agentBytes, anonymousBytes(metered.pid));
+      // QEMU's migration threads end before the meter is read. An agent's busy threads stay.
+      else sampleThreads(metered);
     }
   }
 }
 
 export function totalCpuMs(times: CpuTimes): number {
   return ROLES.reduce((sum, role) => sum + times[role], 0);
+}
+
+function sampleThreads({ pid, threads }: Metered, isStart = false): void {
+  for (const id of threadIdsOf(pid)) {
+    const [nanoseconds = ''] = textOf(`/proc/${pid}/task/${id}/schedstat`).split(' ');
+    if (nanoseconds === '') continue;
+    const latestMs = Number(nanoseconds) / 1e6;
+    const { name, startMs } = threads.get(id) ?? {
+      name: id === `${pid}` ? 'main' : textOf(`/proc/${pid}/task/${id}/comm`).trim(),
+      startMs: isStart ? latestMs : 0,
+    };
+    threads.set(id, { name, startMs, latestMs });
+  }
+}
+
+function threadIdsOf(pid: number): readonly string[] {
+  try {
+    return readdirSync(`/proc/${pid}/task`);
+  } catch {
+    return []; // The process has ended.
+  }
 }
 
 /** Null once the process is gone. */

@@ -17,6 +17,8 @@ export interface QemuLimits {
   readonly maxDowntimeMs: number;
   /** The rate of a shaped link, passed to QEMU as its manual advises. 0 if the link is not shaped. */
   readonly bytesPerSec: number;
+  /** QEMU's own bandwidth limit in bytes per second. Default: none. */
+  readonly maxBandwidth?: number;
 }
 
 export const ONE_STREAM: QemuTuning = { capabilities: [] };
@@ -44,7 +46,7 @@ export function writeTlsKey(directory: string): void {
 export async function tuneSource(qmp: Qmp, tuning: QemuTuning, limits: QemuLimits): Promise<void> {
   await tune(qmp, tuning, 'client');
   await qmp.ask('migrate-set-parameters', {
-    'max-bandwidth': 0,
+    'max-bandwidth': limits.maxBandwidth ?? 0,
     'downtime-limit': limits.maxDowntimeMs,
     'avail-switchover-bandwidth': limits.bytesPerSec,
   });

@@ -13,7 +13,7 @@ import { HOLD_INTERVAL_MS } from '../../src/ports/move.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';
-import { type CpuTimes, ProcessMeter } from './process-meter.ts';
+import { type CpuTimes, type HostLoads, ProcessMeter } from './process-meter.ts';
 import { listen, type QemuTuning, tuneSource } from './qemu-alone.ts';
 import {
   type BenchVm,
@@ -24,6 +24,7 @@ import {
   startVm,
   type VmHandle,
 } from './qemu-vm.ts';
+import { FirstPageWatch, type Timeline } from './timeline.ts';
 import type { Testimony, Witness } from './witness.ts';
 
 export interface VmMove {
@@ -41,6 +42,13 @@ export interface VmMove {
   readonly wholeCpuMs: CpuTimes;
   /** The most private memory that either agent had. 0 without agents. */
   readonly agentBytes: number;
+  readonly memoryBytes: number;
+  readonly timeline: Timeline;
+  /** During `runningMs`. */
+  readonly loads: HostLoads;
+  /** What dwcp's source and destination read from the VM's shared disks. */
+  readonly indexedBytes: number;
+  readonly referencedBytes: number;
 }
 
 export interface VmHosts {
@@ -48,6 +56,8 @@ export interface VmHosts {
   readonly enterB: readonly string[];
   /** The rate of a shaped link, passed to QEMU as its manual advises. */
   readonly bytesPerSec?: number;
+  /** The bandwidth limit that the migration is given, in bytes per second. */
+  readonly maxBandwidth?: number;
 }
 
 export interface VmRun<Seen extends Testimony = Testimony> {
@@ -84,9 +94,10 @@ export async function moveByQemu<Seen extends Testimony>(
   const sharesRam = tuning.capabilities.includes('x-ignore-shared');
   return await withSource(run, sharesRam ? 'direct' : 'stream', async (source, witness) => {
     const uri = `tcp:${hosts.addressB}:${await freePort()}`;
-    await tuneSource(source.qmp, tuning, { maxDowntimeMs, bytesPerSec: hosts.bytesPerSec ?? 0 });
+    await tuneSource(source.qmp, tuning, { bytesPerSec: 0, ...hosts, maxDowntimeMs });
     await witness.before();
     const meter = new ProcessMeter({ sourceQemu: source.running.process.pid });
+    const firstPage = new FirstPageWatch();
     let target: VmHandle | null = null;
     try {
       const startedAt = performance.now();
@@ -94,18 +105,26 @@ export async function moveByQemu<Seen extends Testimony>(
       meter.join('destinationQemu', target.running.process.pid);
       await listen(target.qmp, tuning, uri);
       const commandAt = performance.now();
+      firstPage.expect();
       await source.qmp.ask('migrate', { uri });
-      const resumed = target.resumed.then((atMs) => ({ atMs, cpuMs: meter.cpuMs() }));
+      const resumed = target.resumed.then((atMs) => ({
+        atMs,
+        cpuMs: meter.cpuMs(),
+        loads: meter.hostLoads(),
+      }));
       const { ram } = await migrated(source.qmp, {
         withinMs: MOVED_WITHIN_MS,
         seldom: { everyMs: POLL_MS, until: resumed },
         onInfo: (info) => info.ram && share(run, info.ram.remaining),
       });
-      const { atMs, cpuMs } = await resumed;
+      const { atMs, cpuMs, loads } = await resumed;
       await killVm(source.running);
+      const [runningMs, wholeMs] = [atMs - startedAt, performance.now() - startedAt];
       const times = {
-        runningMs: atMs - startedAt,
-        wholeMs: performance.now() - startedAt,
+        runningMs,
+        wholeMs,
+        timeline: firstPage.timeline(runningMs, atMs - source.pausedAtMs(), wholeMs),
+        loads,
         totalMs: atMs - commandAt,
         cpuMs,
         wholeCpuMs: meter.cpuMs(),
@@ -113,8 +132,10 @@ export async function moveByQemu<Seen extends Testimony>(
       const seen = await witness.after();
       if (seen.fault !== null)
         throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU damaged the guest: ${seen.fault}`);
-      return { ...times, ...seen, wireBytes: ram?.transferred ?? 0, agentBytes: 0 };
+      const bytes = { wireBytes: ram?.transferred ?? 0, memoryBytes: vm.memoryBytes };
+      return { ...times, ...seen, ...bytes, agentBytes: 0, indexedBytes: 0, referencedBytes: 0 };
     } finally {
+      firstPage.close();
       meter.close();
       target?.qmp.close();
       if (target !== null) await killVm(target.running);
@@ -129,7 +150,8 @@ export async function moveByAgents<Seen extends Testimony>(
 ): Promise<VmMove & Seen> {
   return await withSource(run, way.dataPath, async (source, witness) => {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
-    await clientOf(cluster, 'a').startGuest('qemu', run.name, { qmpPath: source.running.qmpPath });
+    const adopted = { qmpPath: source.running.qmpPath, sharedDisks: run.vm.sharedDisks ?? [] };
+    await clientOf(cluster, 'a').startGuest('qemu', run.name, adopted);
     try {
       const command = await commandOf(run, cluster, way);
       await witness.before();
@@ -139,7 +161,9 @@ export async function moveByAgents<Seen extends Testimony>(
       assert(seen.fault === null, `the guest is what it was: ${seen.fault}`);
       const guest = (await clientOf(cluster, 'b').guests()).find((each) => each.name === run.name);
       assert(guest?.state === 'running', `"${run.name}" runs on b`);
-      return { ...times, ...seen, wireBytes: receipt.wireBytes };
+      const { wireBytes, indexedBytes, referencedBytes } = receipt;
+      const bytes = { wireBytes, indexedBytes, referencedBytes, memoryBytes: run.vm.memoryBytes };
+      return { ...times, ...seen, ...bytes };
     } finally {
       await removeVm(cluster, run.name);
     }
@@ -150,7 +174,13 @@ type Command = (onProgress: (progress: MigrationProgress) => void) => Promise<Mi
 
 async function commandOf(run: VmRun, cluster: DemoCluster, way: AgentsWay): Promise<Command> {
   const { dataPath: _, isHeld, ...asked } = way;
-  const options = { ...asked, to: 'b', maxDowntimeMs: run.maxDowntimeMs };
+  const { maxBandwidth } = run.hosts;
+  const options = {
+    ...asked,
+    to: 'b',
+    maxDowntimeMs: run.maxDowntimeMs,
+    ...(maxBandwidth && { maxBandwidth }),
+  };
   const client = clientOf(cluster, 'a');
   if (!isHeld) return (onProgress) => client.migrate(run.name, options, onProgress);
   const { migrationId } = await client.hold(run.name, options, () => {});
@@ -159,7 +189,9 @@ async function commandOf(run: VmRun, cluster: DemoCluster, way: AgentsWay): Prom
   return (onProgress) => client.cutover(migrationId, onProgress);
 }
 
-type Timed = Omit<VmMove, 'downtimeMs' | 'wireBytes'> & { readonly receipt: MigrationReceipt };
+type Timed = Omit<VmMove, 'downtimeMs' | `${'wire' | 'indexed' | 'referenced' | 'memory'}Bytes`> & {
+  readonly receipt: MigrationReceipt;
+};
 
 /**
  * The VM counts as running once the source agent has heard so and told its client. QEMU's own
@@ -180,12 +212,13 @@ async function timed(
     sourceQemu,
     destinationQemu: findDestination(),
   });
+  const firstPage = new FirstPageWatch();
   const startedAt = performance.now();
-  const arrive = (): Pick<VmMove, 'runningMs' | 'cpuMs'> => {
+  const arrive = (): Pick<VmMove, 'runningMs' | 'cpuMs' | 'loads'> => {
     const runningMs = performance.now() - startedAt;
     const pid = findDestination();
     if (pid !== undefined) meter.join('destinationQemu', pid);
-    return { runningMs, cpuMs: meter.cpuMs() };
+    return { runningMs, cpuMs: meter.cpuMs(), loads: meter.hostLoads() };
   };
   let arrival: ReturnType<typeof arrive> | undefined;
   let previous: MigrationPhase = 'preflight';
@@ -193,14 +226,17 @@ async function timed(
     const receipt = await command(({ phase, remainingBytes }) => {
       // A comparison before the commit is also called `verifying`, but the VM is paused then.
       if (phase === 'verifying' && previous === 'committing') arrival ??= arrive();
+      if (phase !== 'preflight') firstPage.expect();
       previous = phase;
       share(run, remainingBytes);
     });
     arrival ??= arrive();
     const wholeMs = performance.now() - startedAt;
     const whole = { wholeMs, totalMs: wholeMs, wholeCpuMs: meter.cpuMs() };
-    return { ...arrival, ...whole, agentBytes: meter.agentBytes, receipt };
+    const timeline = firstPage.timeline(arrival.runningMs, receipt.stoppedMs, wholeMs);
+    return { ...arrival, ...whole, timeline, agentBytes: meter.agentBytes, receipt };
   } finally {
+    firstPage.close();
     meter.close();
   }
 }

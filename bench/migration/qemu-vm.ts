@@ -29,6 +29,8 @@ export interface SavedVm {
   readonly args: readonly string[];
   readonly statePath: string;
   readonly memoryBytes: number;
+  /** The images that both hosts reach. */
+  readonly sharedDisks?: readonly string[];
 }
 
 export interface VmHandle {
@@ -36,6 +38,8 @@ export interface VmHandle {
   readonly qmp: Qmp;
   /** Resolves with `performance.now()` when QEMU first resumes the VM. */
   readonly resumed: Promise<number>;
+  /** `performance.now()` when QEMU last paused the VM, or NaN. */
+  pausedAtMs(): number;
   /** Resolves when QEMU reports the end of a migration, which needs the capability `events`, or exits. */
   readonly migrationEnded: Promise<void>;
 }
@@ -44,6 +48,8 @@ const MIGRATED_WITHIN_MS = 300_000;
 const STARTED_WITHIN_MS = 10_000;
 const POLL_MS = 5;
 const SERIAL = 'file,id=serial0,path=@SERIAL@,append=on';
+/** Lets the meter tell the guest's processors from QEMU's own threads. */
+const NAMED_THREADS = ['-name', 'debug-threads=on'];
 const SHARED_RAM = /^memory-backend-memfd(.*),share=on/;
 /**
  * How many ticks the guest prints before it is saved. By then its memory is filled and its workload
@@ -60,16 +66,22 @@ export interface BenchVm extends SavedVm {
   readonly isSparse?: boolean;
 }
 
+/** The Linux guest that writes to its memory and counts on its serial port. */
+export async function writerVm(options: LinuxGuestOptions): Promise<Omit<SavedVm, 'statePath'>> {
+  const { qemu, args } = await linuxGuest(options);
+  return { qemu, args: withOneSerialFile(args), memoryBytes: options.memoryBytes };
+}
+
 export async function benchVm(
   folder: string,
   options: LinuxGuestOptions & { readonly hasHugePages: boolean; readonly isSparse: boolean },
 ): Promise<BenchVm> {
-  const { qemu, args: plain } = await linuxGuest(options);
+  const { qemu, args: plain } = await writerVm(options);
   const pages = options.hasHugePages ? ',hugetlb=on,hugetlbsize=2M' : '';
-  const all = plain.map((arg) => (arg.startsWith('memory-backend-memfd') ? arg + pages : arg));
+  const args = plain.map((arg) => (arg.startsWith('memory-backend-memfd') ? arg + pages : arg));
   const { memoryBytes, isSparse } = options;
   const statePath = join(folder, `${memoryBytes}.state`);
-  const vm = { qemu, args: withOneSerialFile(all), statePath, memoryBytes, isSparse };
+  const vm = { qemu, args, statePath, memoryBytes, isSparse };
   if (!isSparse) await bootAndSave(options.hasHugePages ? vm : withPrivateRam(vm), folder);
   return vm;
 }
@@ -91,7 +103,7 @@ export function withRamIn<Vm extends SavedVm>(vm: Vm, directory: string): Vm {
   return { ...vm, args: vm.args.map((arg) => arg.replace(SHARED_RAM, backend)) };
 }
 
-async function bootAndSave(vm: SavedVm, folder: string): Promise<void> {
+export async function bootAndSave(vm: SavedVm, folder: string): Promise<void> {
   const name = `boot-${vm.memoryBytes}`;
   const watch = new TickWatch([serialFolderOf(folder, name)]);
   const { running, qmp } = await launchVm(vm, folder, name, []);
@@ -146,7 +158,11 @@ export async function launchVm(
   ram: OwnRamUse | null = null,
 ): Promise<VmHandle> {
   const serial = serialPath(folder, name.replace(/^dest-/, ''));
-  const args = [...vm.args.map((arg) => arg.replaceAll('@SERIAL@', serial)), ...more];
+  const args = [
+    ...vm.args.map((arg) => arg.replaceAll('@SERIAL@', serial)),
+    ...NAMED_THREADS,
+    ...more,
+  ];
   const runDirectory = join(folder, name);
   const running = await (enter.length > 0
     ? launchOn(enter, vm.qemu, args, runDirectory)
@@ -161,15 +177,17 @@ export async function launchVm(
   const migrationEnded = new Promise<void>((resolve) => {
     onEnd = resolve;
   });
+  let pausedAtMs = Number.NaN;
   const qmp = await openQmp({
     path: running.qmpPath,
     onEvent: ({ name, data }) => {
+      if (name === 'STOP') pausedAtMs = performance.now();
       if (name === 'RESUME') onResume(performance.now());
       if (name === 'MIGRATION' && isOver({ status: String(data['status']) })) onEnd();
     },
     onClose: () => onEnd(),
   });
-  return { running, qmp, resumed, migrationEnded };
+  return { running, qmp, resumed, migrationEnded, pausedAtMs: () => pausedAtMs };
 }
 
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */

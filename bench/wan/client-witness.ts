@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { assert } from '../../src/util/assert.ts';
 import type { Testimony, Witness } from '../migration/witness.ts';
 import { until } from '../until.ts';
-import { LoadProcess, type SavedGuest } from './guest.ts';
+import { type KeyValueVm, LoadProcess } from './guest.ts';
 import type { LoadReport } from './guest-load.ts';
 
 export interface ClientTestimony extends Testimony {
@@ -18,7 +18,7 @@ const BEFORE_MS = 1_000;
 const AFTERWARDS_MS = 1_000;
 
 export function clientWitness(
-  { load }: SavedGuest,
+  { load }: KeyValueVm,
   enterClient: readonly string[],
 ): Witness<ClientTestimony> {
   const client = new LoadProcess(enterClient);

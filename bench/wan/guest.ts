@@ -21,8 +21,11 @@ import {
 import { GUEST_ADDRESS, GUEST_MAC, GUEST_PORT, GUEST_TAP } from './guest-lan.ts';
 import type { LoadCommand, LoadPlan, LoadReport, LoadSaid } from './guest-load.ts';
 
-export interface SavedGuest extends SavedVm {
+export interface KeyValueVm extends SavedVm {
   readonly load: LoadPlan;
+}
+
+export interface SavedGuest extends KeyValueVm {
   /** The share of non-zero pages, as QEMU counted them when saving. */
   readonly nonZeroShare: number;
   readonly fileBytes: number;
@@ -31,6 +34,8 @@ export interface SavedGuest extends SavedVm {
 
 export interface GuestPlan {
   readonly folder: string;
+  /** Where the VM is saved. Default: `folder`. */
+  readonly stateFolder?: string;
   /** Distinguishes the saved VMs in one directory. */
   readonly name: string;
   readonly memoryBytes: number;
@@ -50,29 +55,33 @@ const FREE_BYTES_MIN = 24 * MIB;
 const WARM_UP_MS = 3_000;
 const ANSWER_WITHIN_MS = 600_000;
 
-export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
-  const { folder, name, memoryBytes, enterClient, seed } = plan;
+/** The VM and its load, with the paths at which {@link saveGuest} leaves their state. */
+export async function keyValueVm(plan: GuestPlan): Promise<KeyValueVm> {
+  const { name, memoryBytes, seed, operationsPerSec, writeShare, stateFolder = plan.folder } = plan;
   const machine = await linuxMachine('kv', memoryBytes, `dwcp.ip=${GUEST_ADDRESS}`);
-  const vm: SavedVm = {
+  return {
     qemu: machine.qemu,
     args: networked(machine.args),
-    statePath: join(folder, `${name}.state`),
+    statePath: join(stateFolder, `${name}.state`),
     memoryBytes,
+    load: {
+      type: 'load',
+      at: { host: GUEST_ADDRESS, port: GUEST_PORT },
+      seed,
+      operationsPerSec,
+      writeShare,
+      versionsPath: join(stateFolder, `${name}.versions`),
+      listPath: join(stateFolder, 'files'),
+    },
   };
-  const versionsPath = join(folder, `${name}.versions`);
-  writeFileSync(versionsPath, '[]');
-  const { operationsPerSec, writeShare } = plan;
-  const at = { host: GUEST_ADDRESS, port: GUEST_PORT };
-  const listPath = join(folder, 'files');
-  const load: LoadPlan = {
-    type: 'load',
-    at,
-    seed,
-    operationsPerSec,
-    writeShare,
-    versionsPath,
-    listPath,
-  };
+}
+
+export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
+  const { folder, name, memoryBytes, enterClient, seed } = plan;
+  const vm = await keyValueVm(plan);
+  const { load } = vm;
+  const { at, listPath } = load;
+  writeFileSync(load.versionsPath, '[]');
   const { running, qmp } = await launchVm(withPrivateRam(vm), folder, `boot-${name}`, []);
   const client = new LoadProcess(enterClient);
   try {
@@ -95,7 +104,7 @@ export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
     const pages = memoryBytes / (ram?.['page-size'] ?? 4096);
     const nonZeroShare = Math.min(1, (ram?.normal ?? 0) / pages);
     const { fileBytes, valueBytes } = filled;
-    return { ...vm, load, nonZeroShare, fileBytes, valueBytes };
+    return { ...vm, nonZeroShare, fileBytes, valueBytes };
   } finally {
     client.kill();
     qmp.close();

@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict';
+import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
-import { caseOf, keyOf, type Workload } from '../../bench/headline/cases.ts';
+import { CASE_NAMES, caseOf, keyOf, type Workload } from '../../bench/headline/cases.ts';
+import { cachedGuest } from '../../bench/headline/guest-cache.ts';
 import { caseResult } from '../../bench/headline/results.ts';
 import { runInTurns, type SideRuns } from '../../bench/headline/rounds.ts';
 import type { VmMove } from '../../bench/migration/qemu-run.ts';
@@ -19,7 +23,11 @@ const WORKLOAD: Workload = {
 function moveOf(runningMs: number, downtimeMs = 100, agentBytes = 0): VmMove {
   const cpuMs = { sourceAgent: 1, destinationAgent: 1, sourceQemu: 1, destinationQemu: 1 };
   const times = { runningMs, wholeMs: runningMs, totalMs: runningMs, downtimeMs };
-  return { ...times, wireBytes: 1, cpuMs, wholeCpuMs: cpuMs, agentBytes };
+  const timeline = { beforeFirstPageMs: 10, copyMs: runningMs - 30, pauseMs: 20, afterwardsMs: 0 };
+  const load = { cpuMs: 3000, busiestThread: { name: 'agent main', cpuMs: 1000 } };
+  const bytes = { wireBytes: 1, memoryBytes: 2e9, indexedBytes: 0, referencedBytes: 0, agentBytes };
+  const loads = { source: load, destination: load };
+  return { ...times, ...bytes, timeline, loads, cpuMs, wholeCpuMs: cpuMs };
 }
 
 test("the sides take turns, a peer's fastest tuning counts, and a failure is repeated", async () => {
@@ -33,25 +41,30 @@ test("the sides take turns, a peer's fastest tuning counts, and a failure is rep
   });
   const sides = [
     { key: 'ours', candidates: [candidate('o', 5)] },
+    { key: 'once', candidates: [candidate('x', 5)], isOnce: true },
     { key: 'peer', candidates: [candidate('a', 9), candidate('b', 3), candidate('c', 4)] },
   ];
   const runs = await runInTurns(sides, 3, () => {});
-  assert.equal(order.join(''), 'ooabc' + 'bco' + 'ob');
+  assert.equal(order.join(''), 'ooxabc' + 'bco' + 'ob');
   const summary = runs.map(({ name, moves, failures }) => [name, moves.length, failures]);
   assert.deepEqual(summary, [
     ['o', 3, 1],
+    ['x', 1, 0],
     ['b', 3, 0],
   ]);
 });
 
 test('private RAM reports its worse half, and the misses of both', () => {
   const of = caseOf('private-ram', WORKLOAD);
-  const keys = of.matches.flatMap(({ ours, peers }) => [ours, ...peers.map(({ peer }) => peer)]);
+  const keys = of.matches.flatMap(({ ours, peers }) => [
+    ours,
+    ...peers.slice(0, 1).map(({ peer }) => peer),
+  ]);
   const runsOf = (moves: readonly VmMove[]): SideRuns[] =>
     keys.flatMap((side, at) => [
       { key: keyOf(side), name: side.name, moves: moves.slice(at, at + 1), failures: 0 },
     ]);
-  const sides = runsOf([moveOf(4000, 150, 130 * MIB), moveOf(8000), moveOf(3000), moveOf(2000)]);
+  const sides = runsOf([moveOf(2000, 150, 130 * MIB), moveOf(8000), moveOf(3000), moveOf(2000)]);
   const small = runsOf([moveOf(1, 1, 100 * MIB)]);
   const result = caseResult(of, { sides, small }, 3072 * MIB);
   assert.match(result.case, /^private-ram: .*encryption off/);
@@ -61,4 +74,47 @@ test('private RAM reports its worse half, and the misses of both', () => {
   );
   const missed = result.targets.filter(({ met }) => !met).map(({ measured }) => measured);
   assert.deepEqual(missed, [1.5, 150, 10], 'time unencrypted; downtime and memory encrypted');
+});
+
+test('each case is judged against its first peer, and gives its costs per GB', () => {
+  const summary = CASE_NAMES.map((name) => {
+    const of = caseOf(name, { ...WORKLOAD, encryptions: ['on'] });
+    const sides = of.matches
+      .flatMap(({ ours, peers }) => [ours, ...peers.map(({ peer }) => peer)])
+      .map((side) => ({ key: keyOf(side), name: side.name, moves: [moveOf(100)], failures: 0 }));
+    const result = caseResult(of, { sides, small: [] }, 0);
+    const costs = result.details?.filter(({ unit }) => unit === 's/GB');
+    assert.deepEqual(
+      costs?.map(({ ours }) => ours.median),
+      [1.5, 0.5, 1.5, 0.5],
+    );
+    return [result.case.split(':')[0], result.peers[0]?.name, result.targets[0]?.target];
+  });
+  assert.deepEqual(summary, [
+    ['server', 'QEMU, one stream', 0.2],
+    ['server-no-disk', 'QEMU multifd-zstd', 1],
+    ['real-guest', 'QEMU multifd-zstd', 1],
+    ['private-ram', 'QEMU, one stream with TLS', 0.35],
+    ['encrypted', 'QEMU multifd with TLS', 0.33],
+    ['unencrypted', 'QEMU multifd', 1.1],
+    ['server-max-bandwidth', 'QEMU, one stream', 0.2],
+    ['cutover', undefined, undefined],
+  ]);
+});
+
+test('a guest is made once for its ingredients, and a failed attempt leaves nothing', async (t) => {
+  const cache = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
+  t.after(() => rmSync(cache, { recursive: true }));
+  process.env['XDG_CACHE_HOME'] = cache;
+  let made = 0;
+  const make = async (): Promise<void> => {
+    made += 1;
+    if (made === 1) throw new Error('no boot');
+  };
+  await assert.rejects(cachedGuest('vm', 'old', make), /no boot/);
+  const old = await cachedGuest('vm', 'old', make);
+  assert.deepEqual([await cachedGuest('vm', 'old', make), made], [old, 2]);
+  const renewed = await cachedGuest('vm', 'new', make);
+  assert.deepEqual([existsSync(old), existsSync(renewed), made], [false, true, 3]);
+  assert.deepEqual(readdirSync(join(cache, 'dwcp/saved-guests')), ['vm']);
 });

@@ -1,0 +1,93 @@
+/** The headline's guests: each is taken from the cache, or booted and saved there. */
+import { join } from 'node:path';
+import { formatBytes } from '../../src/util/units.ts';
+import type { VmRun } from '../migration/qemu-run.ts';
+import {
+  bootAndSave,
+  serialFolderOf,
+  withPrivateRam,
+  withRamIn,
+  writerVm,
+} from '../migration/qemu-vm.ts';
+import { tickWitness } from '../migration/witness.ts';
+import { clientWitness } from '../wan/client-witness.ts';
+import { keyValueVm, saveGuest } from '../wan/guest.ts';
+import { realFiles } from '../wan/guest-content.ts';
+import { FILL_PERCENT, type GuestName } from './cases.ts';
+import { cachedGuest, ingredientsOf, sourceOf, versionOf } from './guest-cache.ts';
+import {
+  type Layout,
+  type ServerFiles,
+  ServerWatch,
+  savedServer,
+  serverWitness,
+  withFreshDisk,
+} from './server.ts';
+
+/** Prepares the run of that name, for each kind of guest. */
+export type Guests = Partial<
+  Record<GuestName, (name: string) => Promise<Pick<VmRun, 'vm' | 'witness'>>>
+>;
+
+export interface GuestSite {
+  readonly folder: string;
+  /** Where shared RAM gets huge pages. */
+  readonly ramDirectory: string;
+  readonly onNote: (text: string) => void;
+}
+
+const KEY_VALUE_LOAD = { name: 'key-value', seed: 1, operationsPerSec: 200, writeShare: 0.25 };
+
+export async function writerGuests(
+  { folder, ramDirectory, onNote }: GuestSite,
+  memoryBytes: number,
+  dirtyBytesPerSec: number,
+): Promise<Guests> {
+  const machine = await writerVm({ memoryBytes, dirtyBytesPerSec, fillPercent: FILL_PERCENT });
+  const vmIn = (directory: string) => ({ ...machine, statePath: join(directory, 'state') });
+  const saved = vmIn(
+    await cachedGuest(`writer-${memoryBytes}`, ingredientsOf(machine), async (draft) => {
+      onNote(`booting and filling the guest of ${formatBytes(memoryBytes)} (once)`);
+      await bootAndSave(withPrivateRam(vmIn(draft)), folder);
+    }),
+  );
+  const runOf = (vm: typeof saved) => async (name: string) => ({
+    vm,
+    witness: () => tickWitness(serialFolderOf(folder, name)),
+  });
+  return { shared: runOf(withRamIn(saved, ramDirectory)), private: runOf(withPrivateRam(saved)) };
+}
+
+export async function keyValueGuests(
+  { folder, ramDirectory, onNote }: GuestSite,
+  memoryBytes: number,
+  enterClient: readonly string[],
+): Promise<Guests> {
+  const plan = { ...KEY_VALUE_LOAD, folder, memoryBytes, enterClient };
+  // The client derives the values that it expects from this machine's files.
+  const ingredients = [
+    ingredientsOf(await keyValueVm(plan)),
+    KEY_VALUE_LOAD,
+    realFiles(1).map(versionOf),
+    ['guest', 'guest-load', 'guest-content'].map((name) =>
+      sourceOf(new URL(`../wan/${name}.js`, import.meta.url)),
+    ),
+  ];
+  const stateFolder = await cachedGuest(`key-value-${memoryBytes}`, ingredients, async (draft) => {
+    onNote('booting and filling the key-value guest (once)');
+    await saveGuest({ ...plan, stateFolder: draft });
+  });
+  const saved = await keyValueVm({ ...plan, stateFolder });
+  const vm = withRamIn(saved, ramDirectory);
+  return { 'key-value': async () => ({ vm, witness: () => clientWitness(saved, enterClient) }) };
+}
+
+export async function serverGuests(site: GuestSite, files: ServerFiles): Promise<Guests> {
+  const { folder, onNote } = site;
+  const saved = await savedServer(files, folder, () => onNote('booting the Debian server (once)'));
+  const runOf = (layout: Layout) => async (name: string) => ({
+    vm: await withFreshDisk(saved, layout, folder),
+    witness: () => serverWitness(new ServerWatch([serialFolderOf(folder, name)])),
+  });
+  return { server: runOf('aligned'), 'shifted-server': runOf('shifted') };
+}

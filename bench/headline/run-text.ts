@@ -1,0 +1,41 @@
+/** Describes one migration while the benchmark runs. */
+import { formatBytes } from '../../src/util/units.ts';
+import type { VmMove } from '../migration/qemu-run.ts';
+import type { Timeline } from '../migration/timeline.ts';
+
+export const HOSTS = ['source', 'destination'] as const;
+export const TIMELINE_PARTS: readonly (readonly [keyof Timeline, string])[] = [
+  ['beforeFirstPageMs', 'before the first page'],
+  ['copyMs', 'copy'],
+  ['pauseMs', 'pause'],
+  ['afterwardsMs', 'afterwards'],
+];
+
+/** Per GB of the VM's memory, which is the same for all sides, whatever they send. */
+export function secondsPerGb({ cpuMs }: { readonly cpuMs: number }, move: VmMove): number {
+  return cpuMs / 1000 / (move.memoryBytes / 1e9);
+}
+
+export function describeMove(move: VmMove): string[] {
+  const { runningMs, downtimeMs, wireBytes, agentBytes, indexedBytes, referencedBytes } = move;
+  const facts = [
+    `${Math.round(runningMs)} ms, downtime ${Math.round(downtimeMs)} ms`,
+    `${formatBytes(wireBytes)} sent`,
+    indexedBytes > 0 &&
+      `${formatBytes(indexedBytes)} indexed, ${formatBytes(referencedBytes)} by reference`,
+    agentBytes > 0 && `agent ${formatBytes(agentBytes)}`,
+  ];
+  const parts = TIMELINE_PARTS.map(([key, part]) => `${part} ${Math.round(move.timeline[key])}`);
+  const loads = HOSTS.map((host) => {
+    const load = move.loads[host];
+    const [all, busiest] = [load, load.busiestThread].map((of) =>
+      secondsPerGb(of, move).toFixed(2),
+    );
+    return `${host} ${all} (busiest thread ${busiest}, ${load.busiestThread.name})`;
+  });
+  return [
+    facts.filter(Boolean).join(', '),
+    `ms: ${parts.join(', ')}`,
+    `processor s/GB: ${loads.join(', ')}`,
+  ];
+}
