@@ -9,7 +9,7 @@ import {
   withRamIn,
   writerVm,
 } from '../migration/qemu-vm.ts';
-import { tickWitness } from '../migration/witness.ts';
+import { serialFilesIn, tickWitness } from '../migration/witness.ts';
 import { clientWitness } from '../wan/client-witness.ts';
 import { keyValueVm, saveGuest } from '../wan/guest.ts';
 import { realFiles } from '../wan/guest-content.ts';
@@ -87,7 +87,7 @@ export async function serverGuests(site: GuestSite, files: ServerFiles): Promise
   const saved = await savedServer(files, folder, () => onNote('booting the Debian server (once)'));
   const runOf = (layout: Layout) => async (name: string) => ({
     vm: await withFreshDisk(saved, layout, folder),
-    witness: () => serverWitness(new ServerWatch([serialFolderOf(folder, name)])),
+    witness: () => serverWitness(new ServerWatch([], serialFilesIn(serialFolderOf(folder, name)))),
   });
   return { server: runOf('aligned'), 'shifted-server': runOf('shifted') };
 }

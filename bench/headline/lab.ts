@@ -62,6 +62,7 @@ export type HeadlineReport =
 type Clusters = ReadonlyMap<Encryption, DemoCluster>;
 
 const LOOPBACK: VmHosts = { addressB: '127.0.0.1', enterB: [] };
+const AGENTS_BYTES = 2 ** 30;
 let runs = 0;
 
 async function runLab(plan: HeadlinePlan): Promise<void> {
@@ -111,8 +112,9 @@ function warmBytes(sides: HeadlinePlan['sides'], workload: Workload): number {
     if (link === undefined) return workload.memoryBytes;
     return guest === 'key-value' ? workload.keyValueBytes : SERVER_BYTES;
   });
-  const vmBytes = Math.max(0, ...sizes);
-  return Math.max(0, Math.min(2.25 * vmBytes, freemem() - 3 * vmBytes));
+  if (sizes.length === 0) return 0;
+  const vmBytes = Math.max(...sizes);
+  return Math.max(0, Math.min(2 * vmBytes + AGENTS_BYTES, freemem() - 3 * vmBytes));
 }
 
 /** The mount ends with this process's namespace, however the process ends. */

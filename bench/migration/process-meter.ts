@@ -5,6 +5,8 @@ import { anonymousBytes } from '../endurance/growth.ts';
 
 const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu'] as const;
 const SAMPLE_EVERY_MS = 50;
+/** Threads are read in every third sample, because the meter takes its time from the migration. */
+const THREADS_EVERY = 3;
 /** The unit of the times in /proc/PID/stat. */
 const TICK_MS = 10;
 const GUEST_THREAD = /^(?:ALL )?CPU/;
@@ -41,6 +43,7 @@ export class ProcessMeter {
   readonly #processes = new Map<Role, Metered>();
   readonly #timer: NodeJS.Timeout;
   #agentBytes = 0;
+  #samples = 0;
 
   constructor(pids: Readonly<Partial<Record<Role, number | undefined>>>) {
     for (const role of ROLES) {
@@ -104,6 +107,7 @@ export class ProcessMeter {
   }
 
   #sample(): void {
+    this.#samples += 1;
     for (const [role, metered] of this.#processes) {
       const cpuMs = cpuMsOf(metered.pid);
       if (cpuMs === null) continue;
@@ -111,7 +115,7 @@ export class ProcessMeter {
       if (role === 'sourceAgent' || role === 'destinationAgent')
         this.#agentBytes = Math.max(this.#agentBytes, anonymousBytes(metered.pid));
       // QEMU's migration threads end before the meter is read. An agent's busy threads stay.
-      else sampleThreads(metered);
+      else if (this.#samples % THREADS_EVERY === 0) sampleThreads(metered);
     }
   }
 }

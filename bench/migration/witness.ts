@@ -1,4 +1,5 @@
 /** Watches a guest from outside the hypervisor, so that dwcp and QEMU are judged by the same clock and checks. */
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { until } from '../until.ts';
@@ -22,9 +23,15 @@ const SETTLE_MS = 500;
 /** The guest goes on checking its memory for half a second at the destination. */
 const TICKS_AFTER = 25;
 
+/** Spares a watch its search of the folder, which would take processor time from the migration. */
+export function serialFilesIn(serialFolder: string): () => readonly string[] {
+  const paths = [join(serialFolder, 'qemu-guests', 'vm', 'serial')];
+  return () => paths;
+}
+
 /** For the guest that counts on its serial port every 20 ms, and checks its own memory. */
 export function tickWitness(serialFolder: string): Witness {
-  const watch = new TickWatch([serialFolder]);
+  const watch = new TickWatch([], serialFilesIn(serialFolder));
   return {
     before: async () => {
       await watch.ready();
