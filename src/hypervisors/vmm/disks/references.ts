@@ -4,6 +4,7 @@
  */
 import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { StorageOffer, TransferName } from '../../../ports/transport.ts';
+import { formatNodes, imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
 import type { DriveDefinition } from '../definition.ts';
@@ -48,7 +49,18 @@ export function referToDisks(
 }
 
 export function filesOfDrives(drives: readonly DriveDefinition[]): readonly string[] {
-  return drives.flatMap(({ medium }) => (medium ? [...medium.backingFiles, medium.file] : []));
+  return drives.flatMap(({ medium }) =>
+    medium ? [...medium.backingFiles, ...plainFile(medium.file)] : [],
+  );
+}
+
+/** The file below an image's filters and offsets. An encrypted one holds no page of memory. */
+function plainFile(name: string): readonly string[] {
+  const isEncrypted = formatNodes(name).some(
+    (node) =>
+      node['driver'] === 'luks' || Object.keys(node).some((key) => key.startsWith('encrypt')),
+  );
+  return isEncrypted ? [] : [imageFile(name)];
 }
 
 /** Leaves out what only QEMU can open, such as a Ceph image. */
