@@ -50,7 +50,8 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
     chooser_.SetPolicy(policy);
   }
   Napi::Value Next(const Napi::CallbackInfo& info) {
-    const CodecTrial trial = chooser_.Next(info[0].ToBoolean());
+    if (info[0].IsBoolean()) chooser_.Steer(info[0].ToBoolean());
+    const CodecTrial trial = chooser_.Next();
     Napi::Object out = ChoiceObject(info.Env(), trial.choice);
     const bool has_rival = trial.rival.codec != Codec::kNone;
     out.Set("rival", has_rival ? ChoiceObject(info.Env(), trial.rival) : info.Env().Null());

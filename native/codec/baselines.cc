@@ -15,14 +15,12 @@ Baselines::Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDig
       slots_per_stripe_(static_cast<uint32_t>(
           std::min(region_->page_count(), bytes_max / kPageBytes) / kStripes)),
       slot_of_(region_->page_count()),
-      slots_(size_t{slots_per_stripe_} * kStripes) {
+      slots_(size_t{slots_per_stripe_} * kStripes),
+      duplicates_(slot_of_.size()) {
   DWCP_CHECK(digester_.keyed(), "deltas and duplicate pages require keyed digests");
   for (size_t i = 0; i < kStripes; i++) {
     stripes_[i].first = static_cast<uint32_t>(i) * slots_per_stripe_;
   }
-  while (duplicate_shift_ > 40 && (uint64_t{1} << (64 - duplicate_shift_)) < slots_.size())
-    duplicate_shift_--;
-  duplicates_ = std::make_unique<std::atomic<uint32_t>[]>(size_t{1} << (64 - duplicate_shift_));
   arena_ = Region::Scratch(std::max<size_t>(1, slots_.size()) * kPageBytes);
 }
 
@@ -53,7 +51,7 @@ uint32_t Baselines::Claim(Stripe& stripe, bool sent_before) {
 }
 
 int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const uint8_t* bytes,
-                       PageDigest digest, uint8_t* out, PageDigest* base) {
+                       PageDigest digest, uint8_t* out, PageDigest* base, bool has_time) {
   Stripe& stripe = StripeOf(page);
   std::lock_guard<std::mutex> lock(stripe.mutex);
   uint32_t& place = slot_of_[page];
@@ -69,7 +67,8 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
     // later deltas.
     if (length == 0) return 0;
   } else {
-    slot = Claim(stripe, place == kSent);
+    const bool is_worth = place == kSent || has_time || stripe.filled < kAlwaysKept / kStripes;
+    slot = is_worth ? Claim(stripe, place == kSent) : static_cast<uint32_t>(slots_.size());
     if (slot == slots_.size()) {
       place = kSent;
       return -1;
@@ -87,28 +86,6 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
   sent.stays = region_->confined() && std::memcmp(region_->page(page), bytes, kPageBytes) == 0;
   if (!sent.stays) Copy(slot, bytes);
   return length;
-}
-
-uint64_t Baselines::FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
-                                  PageDigest digest) {
-  std::atomic<uint32_t>& duplicate = duplicates_[digest >> duplicate_shift_];
-  const uint64_t none = slot_of_.size();
-  const uint64_t other = duplicate.load(std::memory_order_relaxed);
-  if (other != page && other < none) {
-    Stripe& stripe = StripeOf(other);
-    std::lock_guard<std::mutex> lock(stripe.mutex);
-    const uint32_t place = slot_of_[other];
-    if (place != kNever && place != kSent) {
-      const Slot& slot = slots_[place - 1];
-      // The other page is identical, but may be referenced only once the peer has acknowledged it.
-      // Return in either case, so that it stays in `duplicates_` for later lookups.
-      if (slot.digest == digest && std::memcmp(Sent(place - 1), bytes, kPageBytes) == 0) {
-        return MayBase(slot.seq, acked_seq) ? other : none;
-      }
-    }
-  }
-  duplicate.store(static_cast<uint32_t>(page), std::memory_order_relaxed);
-  return none;
 }
 
 const uint8_t* Baselines::Sent(uint32_t slot) const {
@@ -133,6 +110,7 @@ void Baselines::Change(uint64_t page, size_t offset, const uint8_t* bytes, size_
 }
 
 void Baselines::Forget(uint64_t page) {
+  duplicates_.Forget(page);
   Stripe& stripe = StripeOf(page);
   std::lock_guard<std::mutex> lock(stripe.mutex);
   uint32_t& place = slot_of_[page];

@@ -9,6 +9,7 @@
 #include <mutex>
 #include <vector>
 
+#include "codec/duplicates.h"
 #include "memory/page_digester.h"
 #include "memory/page_table.h"
 #include "memory/region.h"
@@ -28,12 +29,10 @@ class Baselines final : public PageKeeper {
 
   // Records `bytes` as sent in chunk `seq`. Writes the delta to `out` (kDeltaBytesMax) and the
   // base's digest to `base`. Returns the delta's length, or -1 for no delta. Thread-safe.
+  // Most pages are never sent again, so without `has_time` few are copied when first sent.
   int Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const uint8_t* bytes,
-              PageDigest digest, uint8_t* out, PageDigest* base);
-  // Returns another page with exactly these bytes that the peer has acknowledged, or page_count()
-  // if none is known. Call after Advance. Thread-safe.
-  uint64_t FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
-                         PageDigest digest);
+              PageDigest digest, uint8_t* out, PageDigest* base, bool has_time);
+  Duplicates& duplicates() { return duplicates_; }
   // Forgets the last sent version of a page, so that no delta is based on it. Call this after the
   // peer refused the page, or after it was sent as a zero page.
   void Forget(uint64_t page);
@@ -51,6 +50,8 @@ class Baselines final : public PageKeeper {
   static constexpr uint32_t kNever = 0, kSent = ~0u;
   static constexpr uint32_t kNowhere = ~0u;
   static constexpr uint32_t kProbesMax = 16;
+  // The pages that are copied when first sent even without time to spare: 16 MiB.
+  static constexpr uint32_t kAlwaysKept = 4096;
 
   struct Slot {
     uint64_t seq = 0;
@@ -82,10 +83,7 @@ class Baselines final : public PageKeeper {
   std::array<Stripe, kStripes> stripes_;
   PageTable<uint32_t> slot_of_;  // for each page: its index in `slots_` plus 1, kNever or kSent
   std::vector<Slot> slots_;
-  // Maps a page digest to the first page seen with that digest, to find duplicate pages. Entries
-  // may be lost.
-  std::unique_ptr<std::atomic<uint32_t>[]> duplicates_;
-  int duplicate_shift_ = 63;
+  Duplicates duplicates_;
   std::shared_ptr<Region> arena_;  // holds the copies; memory is allocated as it fills
   std::atomic<uint32_t> used_{0};
 };

@@ -1,6 +1,7 @@
 #include "codec/chooser.h"
 
 #include <algorithm>
+#include <cmath>
 
 namespace dwcp {
 namespace {
@@ -13,11 +14,12 @@ struct Usual {
 constexpr std::array<Usual, kCodecLadder.size()> kUsual = {{{3000e6, 1.0},
                                                             {900e6, 2.05},
                                                             {550e6, 2.65},
+                                                            {430e6, 2.74},
                                                             {320e6, 2.8},
                                                             {150e6, 2.9},
                                                             {85e6, 2.97},
                                                             {40e6, 3.0}}};
-constexpr size_t kLz4Step = 1, kZstdStep = 2;
+constexpr size_t kLz4Step = 1, kZstdStep = 2, kThoroughStep = 4;
 // The estimates start from the typical figures above, which count as if they had been measured on
 // this many bytes. Real measurements soon outweigh them.
 constexpr double kUsualBytes = 1 << 20;
@@ -45,10 +47,10 @@ constexpr double kTurnMostUs = 100e3, kWorkMost = 4;
 // what the encoder threads can produce.
 constexpr double kStarvedGrowth = 1.02, kNearly = 0.95, kMost = 0.8;
 constexpr double kWireWeight = 0.2;
-// Encoder threads work ahead of the link, so their measured speed is multiplied by a factor,
-// `spare_`. These constants grow that factor while the link stays busy, shrink it when the link has
-// unused capacity, and cap it.
-constexpr double kSpareGrowth = 1.05, kSpareLoss = 0.8, kSpareMost = 2;
+// How far one chunk moves the choice, in steps of the ladder.
+constexpr double kLean = 1.0 / 8, kLeanMost = 2;
+// Below this rate, copying a page takes a few percent of the time that the link needs for it.
+constexpr double kLeisurelyBelow = 20e6;
 constexpr double kAlwaysCompressedBelow = kUsual[kLz4Step].rate / 2;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
 constexpr double kWireMax = 20e9;
@@ -108,7 +110,7 @@ CodecChooser::Estimate CodecChooser::Of(size_t step) const {
 size_t CodecChooser::BestStep() const {
   size_t best = 0;
   double most = 0;
-  const double workers = workers_ * Share() * spare_;
+  const double workers = workers_ * Share();
   for (size_t step = 0; step < kCodecLadder.size(); step++) {
     const Estimate figures = Of(step);
     const double through = std::min(workers * figures.rate, wire_rate_ * figures.ratio);
@@ -130,12 +132,33 @@ CodecChoice CodecChooser::Best() const {
   return kCodecLadder[BestStep()];
 }
 
-CodecTrial CodecChooser::Next(bool is_link_waiting) {
+// The estimates are averages, and cannot know what else needs the processors. The queue shows that
+// at once. The best rate usually lies between two codecs, and leaning back and forth mixes them.
+void CodecChooser::Steer(bool is_link_full) {
+  is_link_full_ = is_link_full;
+  const size_t best = BestStep();
+  if (best < kLz4Step) return;
+  // Where there is time for a thorough codec, the link waits for something else, such as storage.
+  // LZ4 would then add half again to the bytes, and gain little.
+  const size_t least = best >= kThoroughStep ? kZstdStep : kLz4Step;
+  // The steps above the thorough one cost several times as much, for a few percent.
+  const double most = best < kThoroughStep ? kLeanMost : 1;
+  lean_ =
+      std::clamp(lean_ + (is_link_full ? kLean : -kLean), -static_cast<double>(best - least), most);
+}
+
+size_t CodecChooser::LeaningStep() const {
+  const size_t best = BestStep();
+  if (best < kLz4Step) return best;
+  const double step = std::round(static_cast<double>(best) + lean_);
+  return static_cast<size_t>(std::clamp<double>(step, kLz4Step, kCodecLadder.size() - 1));
+}
+
+bool CodecChooser::has_time() const { return is_link_full_ && wire_rate_ < kLeisurelyBelow; }
+
+CodecTrial CodecChooser::Next() {
   if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  size_t best = BestStep();
-  // The best rate usually lies between two codecs: the stronger leaves the link idle, and the
-  // weaker leaves the CPUs idle. Choosing by the queue mixes them so that both stay busy.
-  if (is_link_waiting && best > kLz4Step) best--;
+  const size_t best = LeaningStep();
   const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};
@@ -180,7 +203,6 @@ void CodecChooser::Encoded(const CodecTrial& trial, const CodecCost& cost,
 void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) {
   if (took_us == 0) return;
   const double rate = static_cast<double>(bytes) * 1e6 / static_cast<double>(took_us);
-  spare_ = std::clamp(spare_ * (starved ? kSpareLoss : kSpareGrowth), 1.0, kSpareMost);
   if (starved) {
     // The link was not saturated, so `rate` is only a lower bound of its capacity. Raise the
     // estimate a little, unless there was little to send. A saturated interval will correct it.

@@ -9,9 +9,10 @@
 
 namespace dwcp {
 
-constexpr std::array<CodecChoice, 7> kCodecLadder = {{{Codec::kNone, 0},
+constexpr std::array<CodecChoice, 8> kCodecLadder = {{{Codec::kNone, 0},
                                                       {Codec::kLz4, 1},
                                                       {Codec::kZstd, 1},
+                                                      {Codec::kZstd, 2},
                                                       {Codec::kZstd, 3},
                                                       {Codec::kZstd, 6},
                                                       {Codec::kZstd, 9},
@@ -24,9 +25,13 @@ class CodecChooser {
   void SetPolicy(const CodecPolicy& policy);
   const CodecPolicy& policy() const { return policy_; }
   // Returns the codec for the next chunk. Occasionally it also names a second codec (the "rival"),
-  // which the caller runs on the same bytes for comparison. `is_link_waiting` says that the
-  // encoders do not keep up with the link.
-  CodecTrial Next(bool is_link_waiting = false);
+  // which the caller runs on the same bytes for comparison.
+  CodecTrial Next();
+  // Says, for a chunk, whether the encoders had to wait for the link or the link has to wait for
+  // them. Next leans to stronger or cheaper codecs than Best, until neither waits.
+  void Steer(bool is_link_full);
+  // Whether the processors have time for work that saves few bytes.
+  bool has_time() const;
   // Returns the codec with the highest estimated throughput, or the one that the policy prescribes.
   CodecChoice Best() const;
   // Records a chunk that was encoded as Next said. `cost` holds CPU time and `took_us` elapsed
@@ -55,6 +60,7 @@ class CodecChooser {
   double Share() const;
   Estimate Of(size_t step) const;
   size_t BestStep() const;
+  size_t LeaningStep() const;
   // Predicts what codec `to` would have saved and cost on the data for which `sum` was measured
   // with codec `from`. Both are indices into kCodecLadder.
   Sum Converted(Sum sum, size_t from, size_t to) const;
@@ -68,7 +74,8 @@ class CodecChooser {
   // Moving sums of the CPU time and the elapsed time spent on encoding. They start equal, which
   // assumes that encoder threads never wait for a CPU.
   double cpu_us_ = 100e3, took_us_ = 100e3;
-  double spare_ = 1;
+  double lean_ = 0;  // in steps of kCodecLadder
+  bool is_link_full_ = true;
   uint32_t turns_ = 0;
   // Measurements of recent chunks, scaled to what LZ4 would have achieved on them. Every codec's
   // estimate is derived from this one sum, so all of them follow a change in the data.

@@ -59,12 +59,20 @@ void PageEncoder::Add(uint64_t page, const void* bytes) {
   }
   uint8_t* copy = payload_.get() + result_.raw_bytes;
   const PageCrc crc = CopyPageWithCrc(copy, bytes);
-  const Baselines* baselines = context_.baselines;
-  const PageDigest digest = baselines == nullptr ? 0 : baselines->digester().Digest(copy);
+  Baselines* baselines = context_.baselines;
+  PageDigest digest = 0;
+  std::optional<uint32_t> duplicate;
+  if (baselines != nullptr) {
+    if (context_.whole) baselines->Forget(page);
+    digest = baselines->digester().Digest(copy);
+    duplicate = baselines->duplicates().Note(page, digest, context_.seq, context_.acked_seq);
+  }
   if (AddDelta(page, digest)) {
     Name(page, EntryKind::kDelta);
     result_.delta++;
-  } else if (!context_.whole && AddCopy(page, digest)) {
+  } else if (!context_.whole && duplicate) {
+    WriteCopy(copy, {*duplicate, digest});
+    result_.raw_bytes += kCopyBytes;
     Name(page, EntryKind::kCopy);
     result_.copied++;
   } else if (!context_.whole && AddKnown(crc)) {
@@ -79,27 +87,15 @@ void PageEncoder::Add(uint64_t page, const void* bytes) {
 
 bool PageEncoder::AddDelta(uint64_t page, PageDigest digest) {
   if (context_.baselines == nullptr) return false;
-  if (context_.whole) context_.baselines->Forget(page);
   uint8_t* record = payload_.get() + result_.raw_bytes;
   uint8_t runs[kDeltaBytesMax];
   PageDigest base;
   const int bytes = context_.baselines->Advance(page, context_.seq, context_.acked_seq, record,
-                                                digest, runs, &base);
+                                                digest, runs, &base, context_.has_time);
   if (bytes < 0) return false;
   WriteDeltaHeader(record, base, digest, static_cast<uint16_t>(bytes));
   std::memcpy(record + kDeltaHeaderBytes, runs, static_cast<size_t>(bytes));
   result_.raw_bytes += kDeltaHeaderBytes + static_cast<uint32_t>(bytes);
-  return true;
-}
-
-bool PageEncoder::AddCopy(uint64_t page, PageDigest digest) {
-  if (context_.baselines == nullptr) return false;
-  uint8_t* record = payload_.get() + result_.raw_bytes;
-  const uint64_t duplicate =
-      context_.baselines->FindDuplicate(page, context_.acked_seq, record, digest);
-  if (duplicate == context_.baselines->page_count()) return false;
-  WriteCopy(record, {static_cast<uint32_t>(duplicate), digest});
-  result_.raw_bytes += kCopyBytes;
   return true;
 }
 

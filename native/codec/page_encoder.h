@@ -21,6 +21,7 @@ struct EncodeContext {
   uint64_t seq = 0;
   uint64_t acked_seq = 0;  // every chunk up to here was acknowledged
   bool whole = false;      // the peer refused these pages, so send them in full
+  bool has_time = true;    // the link limits the transfer, and not the processors
 };
 
 struct EncodedPages {
@@ -61,7 +62,6 @@ class PageEncoder {
  private:
   void Name(uint64_t page, EntryKind kind);
   bool AddDelta(uint64_t page, PageDigest digest);
-  bool AddCopy(uint64_t page, PageDigest digest);
   bool AddKnown(PageCrc crc);
   void Encode(const CodecTrial& trial, uint8_t* out);
   // Compresses the payload into `out` and returns its size. If compression gains too little,

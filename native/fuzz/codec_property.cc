@@ -7,6 +7,7 @@
 #include <random>
 #include <vector>
 
+#include "codec/delta.h"
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
 #include "fuzz/memory_content.h"
@@ -181,6 +182,22 @@ class Round {
   uint64_t seq_ = 0;
 };
 
+void FewPagesAreKeptWithoutTime() {
+  constexpr uint64_t kMany = 8192;
+  const auto region = dwcp::Region::Scratch(kMany * kPageBytes);
+  dwcp::Baselines baselines(region, kMany * kPageBytes, dwcp::PageDigester::Random());
+  uint64_t seq = 0;
+  const auto is_delta = [&](uint64_t page) {
+    uint8_t runs[dwcp::kDeltaBytesMax];
+    dwcp::PageDigest base;
+    seq++;
+    return baselines.Advance(page, seq, seq - 1, region->page(0), 1, runs, &base, false) >= 0;
+  };
+  for (uint64_t page = 0; page < kMany; page++) is_delta(page);
+  if (baselines.bytes() != 16 << 20) Die("the first round does not keep 16 MiB", 0);
+  if (is_delta(kMany - 1) || !is_delta(kMany - 1)) Die("a page is not kept when resent", 0);
+}
+
 void KernelsAgree(Random& random, uint64_t seed) {
   alignas(32) uint8_t a[kPageBytes], b[kPageBytes];
   for (uint8_t& byte : a) byte = static_cast<uint8_t>(random());
@@ -200,6 +217,7 @@ int main(int count, char** arguments) {
   fprintf(stderr, "codec_property: first seed %llu\n", static_cast<unsigned long long>(seed));
   using Clock = std::chrono::steady_clock;
   const auto end = Clock::now() + std::chrono::duration<double>(seconds);
+  FewPagesAreKeptWithoutTime();
   Tally tally;
   while (Clock::now() < end) {
     Random random(seed);

@@ -27,9 +27,9 @@ export interface CodecChooser {
   ): void;
   /**
    * The codec for the next chunk. If `rival` is set, the caller should also try it on the same
-   * bytes for comparison. `isLinkWaiting` says that encoding is slower than the link.
+   * bytes for comparison. `isLinkFull` says whether the encoders or the link had to wait, if either.
    */
-  next(isLinkWaiting?: boolean): CodecChoice & { readonly rival: CodecChoice | null };
+  next(isLinkFull?: boolean): CodecChoice & { readonly rival: CodecChoice | null };
   best(): CodecChoice;
   encoded(rawBytes: number, tookUs: number, run: CodecRun, rival: CodecRun | null): void;
   acknowledged(bytes: number, tookUs: number, isStarved: boolean): void;

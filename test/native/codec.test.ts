@@ -21,6 +21,7 @@ const FIGURES = [
   ['none', 0, 3000e6, 1],
   ['lz4', 1, 500e6, 2],
   ['zstd', 1, 300e6, 2.8],
+  ['zstd', 2, 240e6, 2.9],
   ['zstd', 3, 180e6, 3],
   ['zstd', 6, 70e6, 3.3],
   ['zstd', 9, 40e6, 3.4],
@@ -105,13 +106,21 @@ test('encoding plans with as much of the processors as it gets, whatever the cod
   assert.equal(chooser.best().level, 9);
 });
 
-test('a link that waits for chunks gets the next cheaper codec, but never none', () => {
-  const chooser = chooserAt(12.5e6, 2);
-  assert.equal(chooser.next(false).level, 9);
-  assert.equal(chooser.next(true).level, 6);
+test('the codec gets cheaper while the link waits, and stronger while it is full', () => {
+  const after = (chooser: CodecChooser, chunks: number, isLinkFull: boolean): string => {
+    for (let i = 1; i < chunks; i += 1) chooser.next(isLinkFull);
+    const { codec, level } = chooser.next(isLinkFull);
+    return `${codec}:${level}`;
+  };
+  const slow = chooserAt(12.5e6, 2);
+  assert.equal(slow.next().level, 9);
+  assert.equal(after(slow, 8, false), 'zstd:6');
+  assert.equal(after(slow, 1000, false), 'zstd:1', 'a slow link never gets LZ4 this way');
+  assert.equal(after(slow, 32, true), 'zstd:9', 'a long wait is not held against the link');
   const fast = chooserAt(450e6, 2);
   assert.equal(fast.best().codec, 'lz4');
-  assert.equal(fast.next(true).codec, 'lz4');
+  assert.equal(after(fast, 100, false), 'lz4:1');
+  assert.equal(after(fast, 1000, true), 'zstd:2');
 });
 
 test("the first chunk's codec fits the rate that the policy names, until a slower one is measured", () => {

@@ -157,6 +157,22 @@ test('what deltas may remember is bounded, and pages that change again and again
   }
 });
 
+test('a page that the peer has under another number is copied there, unless that has changed', async (t) => {
+  // Duplicates are found far beyond the pages that are kept for deltas.
+  const world = await World.start({ kind: 'adaptive', baselineBytes: 16 * PAGE_BYTES });
+  t.after(() => world.close());
+  const bytes = randomBytes(2 * MIB);
+  world.write(0, bytes);
+  await world.send();
+  world.write(MIB, randomBytes(MIB));
+  await world.send(256, 256);
+  world.write(4 * MIB, bytes);
+  const { duplicatePages } = await world.send(1024, 512);
+  // The table may lose an entry.
+  assert.ok(duplicatePages > 200 && duplicatePages <= 256, `${duplicatePages} pages`);
+  assert.equal(world.refusedPages(), 0);
+});
+
 test('a base that no longer stands at the receiver is refused, and the page comes whole', async () => {
   const world = await World.start({ kind: 'adaptive' });
   try {

@@ -2,6 +2,7 @@
 // entry in the chunk's map.
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "codec/thread_time.h"
 #include "engine/engine.h"
@@ -219,12 +220,13 @@ bool PageSender::AwaitsContent() {
 bool PageSender::MayEncode() {
   const bool has_work = !failed_ && !retired_ && EncodesAhead() && HasWork() && !AwaitsContent();
   // While storage is full, chunks get no references. Build only enough to keep the link busy.
-  const size_t ahead_max =
-      references_ != nullptr && references_->is_full() ? 1 : link_->ahead_max();
-  const bool may =
-      has_work && batches_.MayName() && ready_.size() + encoding_ < ahead_max && HasRoom();
-  if (!may) chunks_in_a_row_ = 0;
-  return may;
+  const bool is_storage_full = references_ != nullptr && references_->is_full();
+  const size_t ahead_max = is_storage_full ? 1 : link_->ahead_max();
+  if (batches_.pending_pages() == 0) chunks_in_a_row_ = 0;
+  if (!has_work || !batches_.MayName()) return false;
+  const bool has_room = ready_.size() + encoding_ < ahead_max && HasRoom();
+  if (!has_room && !is_storage_full) was_link_full_ = true;
+  return has_room;
 }
 
 void PageSender::EncodeAhead(PageEncoder* encoder) {
@@ -244,15 +246,17 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
                          references_ != nullptr ? references_->index() : nullptr);
   // Encoders that are faster than the link would have filled their queue by now.
-  const CodecTrial trial =
-      chooser.Next(/*is_link_waiting=*/++chunks_in_a_row_ > link_->ahead_max());
+  if (was_link_full_ || ++chunks_in_a_row_ > link_->ahead_max()) chooser.Steer(was_link_full_);
+  if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
+  const CodecTrial trial = chooser.Next();
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
   const Share share = TakeShare(chunk_bytes);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
-  const EncodeContext context{baselines.get(), &filter, seq, core_.cumulative(), share.is_resend};
+  const EncodeContext context{baselines.get(),    &filter,         seq,
+                              core_.cumulative(), share.is_resend, chooser.has_time()};
   EncodedPages built;
   uint64_t page = share.first;
   uint64_t cpu_us, took_us;

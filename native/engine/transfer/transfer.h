@@ -188,7 +188,8 @@ class PageSender final : public Sender {
   const PageDigester digester_;
   uint64_t content_since_us_ = 0;  // when the wait for the cache summary began
   bool content_settled_ = false;
-  uint32_t chunks_in_a_row_ = 0;  // encoded since an encoder last had to wait
+  uint32_t chunks_in_a_row_ = 0;  // encoded since an encoder last had to wait for the link
+  bool was_link_full_ = false;    // since the last chunk was begun
   bool allows_zero_copy_ = false;
   // The first round may come as several batches, each beginning behind the one before.
   uint64_t first_round_batches_ = 0;  // those that are not complete yet

@@ -1,0 +1,74 @@
+// Finds a page that the peer already has under another number. It keeps only digests, so it covers
+// far more pages than the copies of `Baselines`. The peer checks the digest again before it copies.
+#pragma once
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <mutex>
+#include <optional>
+
+#include "core/reuse.h"
+#include "memory/page_digester.h"
+#include "memory/page_table.h"
+
+namespace dwcp {
+
+// Thread-safe.
+class Duplicates {
+ public:
+  explicit Duplicates(uint64_t page_count)
+      : buckets_(std::min(kBucketsMax, page_count / 3 + 1)), tag_of_(page_count) {}
+
+  // Records that `page` is sent with this digest in chunk `seq`. Returns another page that was last
+  // sent with the same digest, if the peer has acknowledged it.
+  std::optional<uint32_t> Note(uint64_t page, PageDigest digest, uint64_t seq, uint64_t acked_seq) {
+    SetTag(page, TagOf(digest));
+    const uint64_t at = (digest >> 32) % buckets_.size();
+    std::lock_guard<std::mutex> lock(stripes_[at % kStripes]);
+    Bucket& bucket = buckets_[at];
+    Entry* place = &bucket[page % bucket.size()];
+    for (Entry& entry : bucket) {
+      if (entry.digest != digest) {
+        if (entry.seq == 0) place = &entry;
+        continue;
+      }
+      // An unacknowledged page keeps its entry, for later duplicates.
+      if (entry.seq != 0 && entry.page != page && Tag(entry.page) == TagOf(digest)) {
+        return MayBase(entry.seq, acked_seq) ? std::optional(entry.page) : std::nullopt;
+      }
+      place = &entry;
+      break;
+    }
+    // A sequence number that does not fit leaves the entry free.
+    *place = {digest, static_cast<uint32_t>(page), seq >> 32 ? 0 : static_cast<uint32_t>(seq)};
+    return std::nullopt;
+  }
+
+  // The peer no longer has what was last noted for this page, or never got it.
+  void Forget(uint64_t page) { SetTag(page, 0); }
+
+ private:
+  // At most 64 MiB, for 12 GiB of pages. Beyond that, newer pages replace older ones.
+  static constexpr uint64_t kBucketsMax = 1 << 20;
+  static constexpr size_t kStripes = 64;
+  struct Entry {
+    PageDigest digest;
+    uint32_t page;
+    uint32_t seq;  // 0 marks a free entry
+  };
+  using Bucket = std::array<Entry, 4>;
+
+  static uint16_t TagOf(PageDigest digest) { return static_cast<uint16_t>(digest >> 8 | 1); }
+  uint16_t Tag(uint64_t page) const { return __atomic_load_n(&tag_of_[page], __ATOMIC_RELAXED); }
+  void SetTag(uint64_t page, uint16_t tag) {
+    __atomic_store_n(&tag_of_[page], tag, __ATOMIC_RELAXED);
+  }
+
+  std::array<std::mutex, kStripes> stripes_;
+  PageTable<Bucket> buckets_;
+  // Some bits of each page's last digest, to tell that an entry is outdated. A rare mistake only
+  // makes the peer refuse the page.
+  PageTable<uint16_t> tag_of_;
+};
+
+}  // namespace dwcp
