@@ -6,7 +6,7 @@ import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor
 import type { StorageOffer, TransferName } from '../../../ports/transport.ts';
 import { formatNodes, imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { pagesTransferId } from '../../../protocols/vmm/staging.ts';
+import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import type { DriveDefinition } from '../definition.ts';
 import { secretSchema } from '../disk-terms.ts';
 
