@@ -130,7 +130,7 @@ test('what cannot be moved or checked is refused before the destination starts a
     });
     await watch.ready();
     const move = (verify: 'after' | 'strict' | 'off') =>
-      a.migrate('vm', { to: 'b', verify }, () => {});
+      a.migrate('vm', { to: 'b', verify, allowPostcopy: true }, () => {});
     await assert.rejects(move('after'), { code: 'ERR_DWCP_UNSUPPORTED' });
     await assert.rejects(move('strict'), { code: 'ERR_DWCP_UNSUPPORTED' });
     await assert.rejects(move('off'), { code: 'ERR_DWCP_LOCAL_DISK' });

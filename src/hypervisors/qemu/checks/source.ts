@@ -15,6 +15,7 @@ import { lostFilesIn } from '../../vmm/disks/contents/lost-files.ts';
 import { folderOf } from '../../vmm/find-process.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
+import { findNumaBlocks } from '../../vmm/stream/numa-blocks.ts';
 import { isChrooted } from '../confinement/confinement.ts';
 import { checkTaps } from '../network/changes.ts';
 import { checkJobs, checkNames } from '../preflight.ts';
@@ -44,7 +45,7 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   const launch = JSON.parse(launchJson) as GuestDescription['launch'];
   checkMigratable(name, migrationInfo(await qmp.ask('query-migrate')));
   checkContainer(name, pid, runDirectory);
-  if (verify !== 'off' && !vm.isDirect) openRamDigests(pid, vm.memoryBytes).close();
+  if (verify !== 'off' && !vm.isDirect) await checkComparable(vm, options);
   const drives = await readDrives(qmp, folderOf(pid));
   const { copied, shared } = readDiskTerms({ disks, launch });
   const settled = [...copied, ...shared].map(({ file }) => file);
@@ -52,6 +53,12 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   await checkNames(qmp, pid);
   await checkJobs(qmp);
   if (options.isRepeat) await checkTaps(name, launch, pid);
+}
+
+async function checkComparable(vm: CheckedSource, options: PreflightOptions): Promise<void> {
+  // With post-copy allowed the stream passes unparsed, and NUMA nodes cannot be told apart in it.
+  const nodes = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
+  if (nodes.length === 0) openRamDigests(vm.reference.pid, vm.memoryBytes).close();
 }
 
 function checkMigratable(vm: string, info: MigrationInfo): void {
