@@ -8,7 +8,7 @@ import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import { fenceRecord } from './fence.ts';
 import type { SourceState } from './state.ts';
-import { verificationFailed } from './verification.ts';
+import { nextDigests, verificationFailed } from './verification.ts';
 
 export function recordOutdated(state: SourceState): void {
   if (state.outdatedRecord !== 'none') return;
@@ -28,5 +28,7 @@ export function recordOutdated(state: SourceState): void {
  */
 export function outdatedStored(state: SourceState, outcome: Outcome<void>): void {
   state.outdatedRecord = outcome.ok ? 'written' : 'none';
-  if (!outcome.ok && state.phase === 'verifying') verificationFailed(state, outcome.error);
+  if (state.phase !== 'verifying') return;
+  if (outcome.ok) nextDigests(state);
+  else verificationFailed(state, outcome.error);
 }

@@ -76,7 +76,9 @@ export function isComparing(state: SourceState): boolean {
   return state.phase === 'verifying' || state.phase === 'strictVerify';
 }
 
-function nextDigests(state: SourceState): void {
+export function nextDigests(state: SourceState): void {
+  // Hashing keeps the agent busy, which would delay that record, and with it the news that the VM runs.
+  if (state.phase === 'verifying' && state.outdatedRecord !== 'written') return;
   const inFlightPages = state.nextDigestPage - state.comparedPages;
   const hasRoom = inFlightPages < DIGEST_BLOCKS_IN_FLIGHT_MAX * DIGEST_BLOCK_PAGES;
   if (state.busy !== null || !hasRoom || state.nextDigestPage >= endOf(state)) return;
