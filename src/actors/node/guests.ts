@@ -63,7 +63,7 @@ export class GuestTable {
       case 'confirmedState':
         return news.runs ? undefined : this.#resumeConfirmed(news.guest, context);
       case 'poll':
-        return this.poll(context);
+        return this.#poll(context);
       default:
         return this.#reports.receive(news, context);
     }
@@ -193,6 +193,7 @@ export class GuestTable {
     const { name } = guest.reference;
     this.#options.view.machines.set(name, guest.description.machine);
     const idle = { migrationId: null, isGone: false, needsResume: false };
+    if (this.#guests.size === 0) this.#pollLater(context);
     this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, ...idle });
     context.effect(() => this.#options.offNotes.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
@@ -281,11 +282,15 @@ export class GuestTable {
     });
   }
 
-  poll(context: NodeContext): void {
+  #poll(context: NodeContext): void {
     for (const managed of this.#guests.values()) {
       this.#look(managed.guest, context);
       if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
     }
+    if (this.#guests.size > 0) this.#pollLater(context);
+  }
+
+  #pollLater(context: NodeContext): void {
     context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
   }
 

@@ -107,7 +107,6 @@ export class NodeState {
     const { hypervisors, recovery, view } = options;
     this.#search = new NodeSearch(hypervisors, view.silent, recovery.silent, context);
     this.#recover(recovery, context);
-    guests.poll(context);
   }
 
   receive(message: NodeMessage, context: NodeContext): void {
