@@ -6,19 +6,26 @@
 #include <chrono>
 #include <cstdlib>
 #include <cstring>
+#include <utility>
 
 namespace dwcp {
 namespace {
 
 constexpr size_t kTrialBytes = 48 * 1024;
-// The fastest of this many runs counts, so that a busy host does not sway the choice.
-constexpr int kTrialRuns = 12;
+// The libraries take turns, and most of the turns decide. A core's speed changes by a third with
+// the load on its sibling, so one library's best run may be luck.
+constexpr int kTrialRuns = 25;
 // A second library is used only if it is clearly faster.
-constexpr double kGainMin = 1.1;
+constexpr double kGainMin = 1.05;
 
-// Encrypts a fixed text, and raises the library's rate if this run was its fastest. Returns the
-// ciphertext with its tag, or nothing if the library refuses, as libgcrypt does in FIPS mode.
-std::vector<uint8_t> Try(GcmLibrary* library) {
+struct Trial {
+  std::vector<uint8_t>
+      text;  // with its tag; empty if the library refuses, as libgcrypt in FIPS mode
+  double seconds = 0;
+};
+
+// Encrypts a fixed text, and raises the library's rate if this run was its fastest.
+Trial Try(GcmLibrary* library) {
   SealKey key;
   key.size = 16;
   const uint8_t nonce[kNonceBytes] = {};
@@ -34,7 +41,7 @@ std::vector<uint8_t> Try(GcmLibrary* library) {
   if (took.count() > 0) {
     library->bytes_per_sec = std::max(library->bytes_per_sec, kTrialBytes / took.count());
   }
-  return text;
+  return {std::move(text), took.count()};
 }
 
 // An operator may have to keep all cryptography in one certified library.
@@ -49,12 +56,15 @@ bool IsOpenSslRequired() {
 std::vector<GcmLibrary> Rank() {
   GcmLibrary openssl = OpenSslGcm();
   std::optional<GcmLibrary> gcrypt = IsOpenSslRequired() ? std::nullopt : GcryptGcm();
+  int wins = 0;
   for (int run = 0; run < kTrialRuns; run++) {
-    const std::vector<uint8_t> expected = Try(&openssl);
-    if (gcrypt && (expected.empty() || Try(&*gcrypt) != expected)) gcrypt.reset();
+    const Trial expected = Try(&openssl);
+    const Trial other = gcrypt ? Try(&*gcrypt) : Trial{};
+    if (expected.text.empty() || other.text != expected.text) gcrypt.reset();
+    if (other.seconds * kGainMin < expected.seconds) wins++;
   }
   if (!gcrypt) return {openssl};
-  if (gcrypt->bytes_per_sec > openssl.bytes_per_sec * kGainMin) return {*gcrypt, openssl};
+  if (2 * wins > kTrialRuns) return {*gcrypt, openssl};
   return {openssl, *gcrypt};
 }
 
