@@ -27,6 +27,9 @@ struct SealPart {
   // If set, the input is read from here, and `data` only takes the output. The two must not
   // overlap, and the input must not change meanwhile.
   const uint8_t* from = nullptr;
+  // If set, the input is these pages, and `data` only takes the output. They may change meanwhile,
+  // because the cipher reads a private copy of each.
+  const uint8_t* const* pages = nullptr;
 };
 
 class GcmCipher;

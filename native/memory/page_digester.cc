@@ -73,10 +73,16 @@ Sums SumScalar(const Key& key, const void* page) {
 }
 
 #if defined(__x86_64__)
-__attribute__((target("avx2"))) Sums SumAvx2(const Key& key, const void* page) {
+template <bool kCopies>
+__attribute__((target("avx2"))) Sums SumAvx2(const Key& key, const void* page, void* copy) {
+  const uintptr_t next_page = reinterpret_cast<uintptr_t>(page) + kPageBytes;
   __m256i sums[kSums] = {};
+#pragma GCC unroll 4
   for (size_t at = 0; at < kWords; at += 8) {
+    // The processor does not prefetch across pages, and the next page is usually hashed next.
+    if (at % 16 == 0) __builtin_prefetch(reinterpret_cast<const uint32_t*>(next_page) + at);
     const __m256i words = _mm256_loadu_si256(static_cast<const __m256i*>(page) + at / 8);
+    if (kCopies) _mm256_storeu_si256(static_cast<__m256i*>(copy) + at / 8, words);
     for (size_t k = 0; k < kSums; k++) {
       const __m256i keys = _mm256_load_si256(reinterpret_cast<const __m256i*>(&key.nh[k][at]));
       const __m256i pairs = _mm256_add_epi32(words, keys);
@@ -113,9 +119,18 @@ PageDigester PageDigester::Random() {
 PageDigest PageDigester::Digest(const void* page) const {
   if (!keyed()) return CrcOfPage(page);
 #if defined(__x86_64__)
-  if (__builtin_cpu_supports("avx2")) return Fold(*key_, SumAvx2(*key_, page));
+  if (__builtin_cpu_supports("avx2")) return Fold(*key_, SumAvx2<false>(*key_, page, nullptr));
 #endif
   return DigestScalar(page);
+}
+
+PageDigest PageDigester::CopyAndDigest(void* target, const void* page) const {
+#if defined(__x86_64__)
+  if (keyed() && __builtin_cpu_supports("avx2"))
+    return Fold(*key_, SumAvx2<true>(*key_, page, target));
+#endif
+  std::memcpy(target, page, kPageBytes);
+  return Digest(page);
 }
 
 PageDigest PageDigester::DigestScalar(const void* page) const {

@@ -30,6 +30,8 @@ class PageDigester {
 
   bool keyed() const { return key_ != nullptr; }
   PageDigest Digest(const void* page) const;
+  // Copies `page`, which must not change meanwhile, and returns its digest. Reads it only once.
+  PageDigest CopyAndDigest(void* target, const void* page) const;
   // The same result without SIMD, for tests.
   PageDigest DigestScalar(const void* page) const;
   PageDigest of_zeros() const { return of_zeros_; }

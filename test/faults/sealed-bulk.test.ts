@@ -200,3 +200,34 @@ test('new keys in the middle of a transfer: what was not acknowledged is encrypt
     pair.close();
   }
 });
+
+test('a transfer that is closed while its chunk waits in a socket does not damage the stream', async () => {
+  const pair = await pairUp({ streams: 0, keys: someKeys() });
+  const proxy = await recorded(pair.port);
+  // The proxy runs on this thread, so the chunks stay in its socket for as long as this spins.
+  const spinUntilSent = (bytes: number): void => {
+    const deadlineMs = performance.now() + 30_000;
+    while (pair.source.counters().wireBytesSent < bytes) assert.ok(performance.now() < deadlineMs);
+  };
+  try {
+    await dialJoined(pair.dialling, pair.source, proxy.port);
+    const chunkBytes = 256 * 1024;
+    const region = pair.ground.region(chunkBytes, 1, 0);
+    const pages = pair.ground.pageSet(chunkBytes / 4096);
+    pages.addAll();
+    const sender = pair.source.sendPages({ transferId: 7, epoch: 1, region }, () => {});
+    sender.send(pages);
+    spinUntilSent(chunkBytes);
+    sender.close();
+    // This transfer gets the same staging buffer.
+    const moving = move(pair, MIB, () => spinUntilSent(chunkBytes + 1024));
+    let isMoved = false;
+    void moving.then(() => (isMoved = true));
+    await until(() => isMoved || pair.lost.length > 0);
+    assert.deepEqual(pair.lost, []);
+    assertEqualMemory(await moving);
+  } finally {
+    proxy.close();
+    pair.close();
+  }
+});

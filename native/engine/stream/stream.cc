@@ -463,6 +463,7 @@ bool Stream::NextFrame() {
 // Finishes a partly sent chunk first. Control frames are sent between chunks.
 ssize_t Stream::SendFrame() {
   if (tx_ != nullptr && tx_offset_ >= tx_->frame_bytes()) return SendFollowingPages();
+  if (tx_ != nullptr && IsSentByReference(*tx_)) return SendByReference();
   iovec parts[Buffer::kPartsMax];
   msghdr message{};
   message.msg_iov = parts;

@@ -110,6 +110,8 @@ class Stream final : public Pollable {
   void Write();
   ssize_t SendFrame();
   ssize_t SendFollowingPages();
+  static bool IsSentByReference(const Buffer& chunk);
+  ssize_t SendByReference();
   bool NextFrame();
   bool NextAck();
   bool NextRefusal();

@@ -1,5 +1,6 @@
 // The pages of a zero-copy chunk over TCP. They follow the chunk's frame on the socket, leave the
-// source's region by reference, and are received straight into the destination's.
+// source's region by reference, and are received straight into the destination's. An
+// encrypted chunk's payload leaves its staging buffer in the same way.
 #include <errno.h>
 #include <sys/socket.h>
 
@@ -13,6 +14,25 @@ ssize_t Stream::SendFollowingPages() {
   PageRuns runs(*tx_->follows, tx_->map(), tx_->map_entries(), tx_offset_ - tx_->frame_bytes());
   Engine::Outside outside(engine_);
   return pipe_.Send(fd(), runs.parts, runs.count);
+}
+
+bool Stream::IsSentByReference(const Buffer& chunk) {
+  // Below this size, the further system calls cost more than the copy.
+  constexpr uint32_t kBytesMin = 128 << 10;
+  return chunk.holds == Holds::kCiphertext && chunk.payload_bytes >= kBytesMin;
+}
+
+// Only the payload goes by reference. The parts before and after it are copied.
+ssize_t Stream::SendByReference() {
+  iovec parts[Buffer::kPartsMax];
+  const int count = tx_->Parts(tx_offset_, parts);
+  const int payload = count - 2;  // the tag follows it
+  msghdr message{};
+  message.msg_iov = parts;
+  message.msg_iovlen = static_cast<size_t>(payload > 0 ? payload : 1);
+  Engine::Outside outside(engine_);
+  if (payload == 0) return pipe_.Send(fd(), parts, 1);
+  return sendmsg(fd(), &message, MSG_NOSIGNAL | MSG_DONTWAIT | (payload > 0 ? MSG_MORE : 0));
 }
 
 // The transfer may end, or get this chunk from another stream, between any two reads. So each read

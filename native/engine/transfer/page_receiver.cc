@@ -81,10 +81,10 @@ uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool 
     if (is_first && region_->mapped()) {
       // The kernel clears a new page on this first touch, which leaves it in the cache. Stores that
       // bypass the cache would have to evict it first.
-      std::memcpy(region_->page(page), bytes, kPageBytes);
-    } else {
-      region_->Write(page, bytes);
+      digests_.Set(page, digester_.CopyAndDigest(region_->page(page), bytes));
+      continue;
     }
+    region_->Write(page, bytes);
     digests_.Set(page, digester_.Digest(bytes));
   }
   return admitted;

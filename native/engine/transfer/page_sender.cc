@@ -132,6 +132,12 @@ std::shared_ptr<SentPages> PageSender::SentPagesFor(const Share& share) {
   return sent_;
 }
 
+// SentPages must hash the very bytes that are sent, so a coarse region needs them in the buffer.
+Holds PageSender::BufferFor(const Stream* stream) const {
+  const bool by_reference = link_->keys() != nullptr && !stream->by_rdma() && !region_->coarse();
+  return by_reference ? Holds::kCiphertext : Holds::kAnything;
+}
+
 bool PageSender::Build(Buffer* buffer, Stream* stream) {
   // Discard the stored copies of sent pages on which deltas are based (`baselines_`), since this
   // path sends pages without updating them. They are large, so they are moved to a local variable
@@ -171,6 +177,10 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
         // Skip a page that is unchanged since it was last sent. The first page is never skipped,
         // because a chunk must not be empty.
         unchanged++;
+      } else if (buffer->holds == Holds::kCiphertext) {
+        buffer->sources.push_back(region_->page(page));
+        built.whole++;
+        map.Add(page, false);
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
         // The guest goes on writing, so everything else reads this copy.

@@ -29,6 +29,7 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
     Buffer* again = staged_[seq % kOutstandingMax];
     DWCP_CHECK(again != nullptr && !again->released, "a chunk is kept until it is acknowledged");
     again->writers++;
+    again->resent = true;
     again->stream = stream->id();
     if (again->is_zero_copy()) Copy(again, stream);
     wire_bytes_ += again->wire_bytes();
@@ -46,7 +47,7 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
     link_->engine()->KickEncoders();
     return ready;
   }
-  Buffer* buffer = link_->pool().Take();
+  Buffer* buffer = link_->pool().Take(BufferFor(stream));
   if (!Build(buffer, stream)) {
     link_->pool().Give(buffer);
     return nullptr;
@@ -72,6 +73,7 @@ bool Sender::OnAck(const AckState& ack) {
     staged_[seq % kOutstandingMax] = nullptr;
     Released(*buffer);
     link_->Acked(*buffer);
+    buffer->consumed = !buffer->resent;
     buffer->released = true;
     if (buffer->writers == 0) link_->pool().Give(buffer);
   });

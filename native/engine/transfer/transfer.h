@@ -109,6 +109,7 @@ class Sender {
   // Converts a zero-copy chunk into an ordinary one for retransmission. Releases the lock
   // meanwhile.
   virtual void Copy(Buffer*, Stream*) {}
+  virtual Holds BufferFor(const Stream*) const { return Holds::kAnything; }
   // Builds the next chunk in `buffer`, numbers it and frames it. Returns false if there was nothing
   // to send. May release the lock, so other threads may be building at the same time.
   virtual bool Build(Buffer* buffer, Stream* stream) = 0;
@@ -164,6 +165,7 @@ class PageSender final : public Sender {
   bool HasWork() override;
   bool EncodesAhead() const override;
   void Heard(const AckState& ack) override { batches_.Told(ack.refused); }
+  Holds BufferFor(const Stream* stream) const override;
   bool Build(Buffer* buffer, Stream* stream) override;
   bool MayBuildDirect(Stream* stream);
   void BuildDirect(Buffer* buffer, Stream* stream);
