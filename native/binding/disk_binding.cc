@@ -6,6 +6,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <functional>
@@ -304,6 +305,39 @@ Napi::Value InspectFile(const Napi::CallbackInfo& info) {
   return facts;
 }
 
+// Appends up to `count` bytes of the file. A read of a file in /proc returns only about a page.
+void Append(int fd, uint64_t offset, uint64_t count, std::vector<uint8_t>* to) {
+  uint8_t piece[64 << 10];
+  while (count > 0) {
+    const ssize_t got =
+        pread(fd, piece, std::min<uint64_t>(count, sizeof piece), static_cast<off_t>(offset));
+    if (got == 0) return;
+    if (got < 0 && errno == EINTR) continue;
+    if (got < 0) throw std::system_error(errno, std::generic_category(), "read");
+    to->insert(to->end(), piece, piece + got);
+    offset += static_cast<uint64_t>(got);
+    count -= static_cast<uint64_t>(got);
+  }
+}
+
+// JavaScript function readPieces(fd, offsets, bytes, done): answers with the pieces in one Buffer.
+void ReadPieces(const Napi::CallbackInfo& info) {
+  const int fd = info[0].As<Napi::Number>();
+  const auto given = info[1].As<Napi::Array>();
+  std::vector<uint64_t> offsets;
+  for (uint32_t i = 0; i < given.Length(); i++) offsets.push_back(Wide(given.Get(i)));
+  const uint64_t bytes = Wide(info[2]);
+  const auto read = std::make_shared<std::vector<uint8_t>>();
+  const auto run = [fd, offsets, bytes, read] {
+    read->reserve(offsets.size() * std::min<uint64_t>(bytes, 1 << 20));
+    for (const uint64_t offset : offsets) Append(fd, offset, bytes, read.get());
+  };
+  const auto answer = [read](Napi::Env env) -> Napi::Value {
+    return Napi::Buffer<uint8_t>::Copy(env, read->data(), read->size());
+  };
+  (new Work(info[3].As<Napi::Function>(), run, answer))->Queue();
+}
+
 }  // namespace
 
 disk::DiskSecret DiskSecretFrom(const Napi::Value& value) {
@@ -326,6 +360,7 @@ void RegisterDisk(Napi::Env env, Napi::Object exports) {
   exports.Set("createSparseRegion", Napi::Function::New<CreateSparseRegion>(env));
   exports.Set("dropPages", Napi::Function::New<DropPages>(env));
   exports.Set("inspectFile", Napi::Function::New<InspectFile>(env));
+  exports.Set("readPieces", Napi::Function::New<ReadPieces>(env));
 }
 
 }  // namespace dwcp

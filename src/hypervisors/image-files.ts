@@ -15,7 +15,7 @@ import {
   statSync,
 } from 'node:fs';
 import { type FileHandle, open, readFile } from 'node:fs/promises';
-import { inspectFile } from '../native.ts';
+import { inspectFile, readPieces } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
 import { nullUnlessFailed, readOrNull } from './failed-reads.ts';
 
@@ -123,14 +123,13 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
   if (handle === null) return null;
   try {
     const { sizeBytes } = inspectFile(handle.fd);
-    const hash = createHash('sha256').update(String(sizeBytes));
-    const sample = Buffer.alloc(SAMPLE_BYTES);
     const stepBytes = Math.max(SAMPLE_BYTES, Math.ceil(sizeBytes / SAMPLES));
-    for (let at = 0; at < sizeBytes; at += stepBytes) {
-      const { bytesRead } = await handle.read(sample, 0, SAMPLE_BYTES, at);
-      hash.update(sample.subarray(0, bytesRead));
-    }
-    return hash.digest('hex');
+    const offsets = Array.from(
+      { length: Math.ceil(sizeBytes / stepBytes) },
+      (_, at) => at * stepBytes,
+    );
+    const samples = await readPieces(handle.fd, offsets, SAMPLE_BYTES);
+    return createHash('sha256').update(String(sizeBytes)).update(samples).digest('hex');
   } finally {
     await handle.close();
   }

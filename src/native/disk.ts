@@ -46,6 +46,7 @@ export interface DiskAddon {
   createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
+  readPieces(fd: number, offsets: readonly number[], bytes: number, done: Answer<Buffer>): void;
 }
 
 export const DISK_SECRET_BYTES = 24;
@@ -214,6 +215,14 @@ export function dropPages(region: Region, pages: PageSet): void {
 /** The size of a file or a device, and whether a process holds a lock there, as every QEMU does on its images. */
 export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
   return addon.inspectFile(fd);
+}
+
+/**
+ * Reads `bytes` at each offset, or up to the end of the file, and joins the pieces. All reads are one
+ * job of the thread pool, whereas `node:fs` would return to the event loop after each.
+ */
+export function readPieces(fd: number, offsets: readonly number[], bytes: number): Promise<Buffer> {
+  return answered((done) => addon.readPieces(fd, offsets, bytes, done));
 }
 
 function answered<T>(ask: (done: Answer<T>) => void): Promise<T> {

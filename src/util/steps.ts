@@ -21,6 +21,19 @@ export function* call<T>(ask: (done: Completion<T>) => void): Steps<T> {
   return outcome.value;
 }
 
+/** Makes a call at once. The returned steps wait for it, so other calls can run in between. */
+export function begin<T>(ask: (done: Completion<T>) => void): Steps<T> {
+  let early: Outcome<T> | null = null;
+  let take: Completion<T> = (outcome) => {
+    early = outcome;
+  };
+  contain(ask, (outcome) => take(outcome));
+  return call((done) => {
+    if (early === null) take = done;
+    else done(early);
+  });
+}
+
 /** Makes one call after another, up to the first failure. */
 export function* callEach<T>(
   items: Iterable<T>,

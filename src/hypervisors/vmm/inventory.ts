@@ -6,7 +6,7 @@ import {
   type VmDefinition,
   withoutSizeLimit,
 } from './definition.ts';
-import type { Qmp } from './qmp.ts';
+import type { QmpAsker } from './qmp.ts';
 
 interface BlockImage {
   readonly filename: string;
@@ -40,7 +40,7 @@ const PERIPHERALS = ['/machine/peripheral', '/machine/peripheral-anon'];
  * Reads the VM's definition. Relative paths resolve against QEMU's working directory, which the
  * caller passes.
  */
-export async function readDefinition(qmp: Qmp, folder: string): Promise<VmDefinition> {
+export async function readDefinition(qmp: QmpAsker, folder: string): Promise<VmDefinition> {
   const [machine, memory, cpus, drives, devices] = await Promise.all([
     qmp.ask<string>('qom-get', { path: '/machine', property: 'type' }),
     qmp.ask<{ readonly 'base-memory': number }>('query-memory-size-summary'),
@@ -59,11 +59,14 @@ export async function readDefinition(qmp: Qmp, folder: string): Promise<VmDefini
   };
 }
 
-export async function readDevices(qmp: Qmp): Promise<readonly DeviceDefinition[]> {
+export async function readDevices(qmp: QmpAsker): Promise<readonly DeviceDefinition[]> {
   return (await Promise.all(PERIPHERALS.map((path) => childrenOf(qmp, path)))).flat();
 }
 
-export async function readDrives(qmp: Qmp, folder: string): Promise<readonly DriveDefinition[]> {
+export async function readDrives(
+  qmp: QmpAsker,
+  folder: string,
+): Promise<readonly DriveDefinition[]> {
   return drivesIn(await qmp.ask('query-block'), folder);
 }
 
@@ -72,7 +75,10 @@ export function drivesIn(answer: unknown, folder: string): readonly DriveDefinit
   return (answer as readonly BlockInfo[]).map((block) => driveOf(block, folder));
 }
 
-export async function childrenOf(qmp: Qmp, path: string): Promise<readonly DeviceDefinition[]> {
+export async function childrenOf(
+  qmp: QmpAsker,
+  path: string,
+): Promise<readonly DeviceDefinition[]> {
   const properties = await qmp.ask<readonly QomProperty[]>('qom-list', { path });
   return properties.flatMap(({ name, type }) => {
     const child = /^child<(.+)>$/.exec(type)?.[1];

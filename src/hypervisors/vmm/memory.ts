@@ -1,6 +1,8 @@
 /** The files in which a QEMU process shares its guest's RAM, found from outside of the process. */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { readPieces } from '../../native.ts';
+import { withFile } from '../image-files.ts';
 
 export const PAGE_BYTES = 4096;
 /** The unit of `st_blocks`. */
@@ -25,6 +27,20 @@ export function filledBytes(pid: number, root: string = '/'): number {
   } catch {
     return 0;
   }
+}
+
+/**
+ * The entries of `/proc/PID/smaps` for the mappings of these files. The kernel walks all page tables
+ * to write them, which is too slow for the event loop.
+ */
+export async function usageOf(pid: number, files: readonly Mapping[]): Promise<readonly string[]> {
+  const text = await withFile(`/proc/${pid}/smaps`, 'r', ({ fd }) =>
+    readPieces(fd, [0], Number.MAX_SAFE_INTEGER),
+  );
+  return text
+    .toString('latin1')
+    .split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m)
+    .filter((entry) => files.some(({ device, inode }) => entry.includes(` ${device} ${inode} `)));
 }
 
 type Mapping = Omit<MappedFile, 'path'>;

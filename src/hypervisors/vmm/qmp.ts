@@ -21,6 +21,8 @@ export interface QmpOptions extends QmpListener {
   readonly path: string;
 }
 
+export type QmpAsker = Pick<Qmp, 'ask'>;
+
 /** Far above the largest reply: even `query-qmp-schema` is only about 250 KiB. */
 const MAX_LINE_BYTES = 4 * 1024 * 1024;
 const MAX_PENDING = 64;
@@ -99,7 +101,9 @@ export class Qmp {
       done(failed(timedOut(command, this.path)));
     }, TIMEOUT_MS);
     this.pending.set(id, { command, done, timer });
-    this.socket.write(`${JSON.stringify({ execute: command, arguments: options, id })}\r\n`);
+    // QEMU reads a command with one poll and one read for each byte, so every byte counts.
+    const given = Object.keys(options).length > 0 && { arguments: options };
+    this.socket.write(`${JSON.stringify({ execute: command, ...given, id })}\n`);
   }
 
   /**

@@ -99,7 +99,7 @@ export function asksToWait(features: MigrationFeatures): boolean {
 }
 
 /**
- * Configures QEMU for a migration. Every capability is set explicitly, because the operator may
+ * Configures QEMU for a migration. Every capability is checked, because the operator may
  * have turned on any of them. Save the operator's values first, with `Restorer`.
  */
 export function* prepareMigration(
@@ -125,10 +125,11 @@ export function* prepareMigration(
     // dwcp's own bitmaps of copied disks must not migrate. `carryBitmaps` selects the operator's.
     'dirty-bitmaps': !hasDisks && found.capabilities['dirty-bitmaps'],
   };
-  const names = Object.keys(found.capabilities);
-  yield* askAll(
-    setCapabilities(Object.fromEntries(names.map((name) => [name, states[name] ?? false]))),
+  // QEMU takes about 10 ms to read the whole list, so only the changes are sent.
+  const changes = Object.entries(found.capabilities).flatMap(([name, isOn]) =>
+    isOn === (states[name] ?? false) ? [] : [[name, !isOn] as const],
   );
+  yield* askAll(setCapabilities(Object.fromEntries(changes)));
   const isOther = (name: string, value: unknown) => (found.parameters[name] ?? value) !== value;
   const neutral = filtered<unknown>(NEUTRAL_PARAMETERS, isOther);
   if (Object.keys(neutral).length > 0) yield* ask('migrate-set-parameters', neutral);

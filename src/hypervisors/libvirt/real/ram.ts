@@ -24,7 +24,7 @@ import {
 import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
 import { linkOf, textOf } from '../../vmm/find-process.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { HUGETLBFS } from '../../vmm/ram-arguments.ts';
 import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
 
@@ -92,7 +92,7 @@ function ramFiles(pid: number): readonly RamFile[] {
   return named.sort(byId);
 }
 
-async function whyUnfit(qmp: Pick<Qmp, 'ask'>, files: readonly RamFile[]): Promise<string | null> {
+async function whyUnfit(qmp: QmpAsker, files: readonly RamFile[]): Promise<string | null> {
   const backends = await qmp.ask<readonly { share?: boolean; size: number }[]>('query-memdev');
   const sizes = (all: readonly number[]): string => all.toSorted().join();
   const isWhole = sizes(backends.map(({ size }) => size)) === sizes(files.map((f) => f.sizeBytes));

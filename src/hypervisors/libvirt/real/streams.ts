@@ -3,7 +3,7 @@ import type { DomainStreams, StreamedVm } from '../../../ports/libvirt/host.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { PageCarrier, SHORT_QUEUE } from '../../vmm/stream/page-carrier.ts';
 import { SourceDigests } from '../../vmm/stream/source-digests.ts';
@@ -28,7 +28,7 @@ export function realStreams(runDirectory: string): DomainStreams {
   };
 }
 
-function monitorOf(vm: StreamedVm): Pick<Qmp, 'ask'> {
+function monitorOf(vm: StreamedVm): QmpAsker {
   return {
     ask: <T>(command: string) =>
       promised<unknown>((done) => vm.execute(command, {}, done)) as Promise<T>,

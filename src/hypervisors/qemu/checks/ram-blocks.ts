@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 
 /** The size in bytes of each of QEMU's RAM blocks, by name. */
 export type RamBlocks = Readonly<Record<string, number>>;
@@ -17,7 +17,7 @@ const RESIZABLE = '/rom@etc/';
 const schema = z.record(z.string(), z.number());
 
 /** Parses the human monitor's text, because QMP has no stable query for RAM blocks. */
-export async function readRamBlocks(qmp: Pick<Qmp, 'ask'>): Promise<RamBlocks> {
+export async function readRamBlocks(qmp: QmpAsker): Promise<RamBlocks> {
   const command = { 'command-line': 'info ramblock' };
   const table =
     (await qmp.ask<string>('human-monitor-command', command).catch(nullIfRefused)) ?? '';

@@ -1,7 +1,7 @@
 /** Where the consoles of a running QEMU listen, which `to=` and the monitor can change. */
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { isLoopback, isWildcard } from '../../vmm/host/addresses.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { consoleOf, type Endpoint, formatEndpoint } from './arguments.ts';
 
 interface VncListener {
@@ -23,7 +23,10 @@ interface SpiceServer {
 }
 
 /** The consoles as URLs, such as `vnc://10.0.0.2:5901`. */
-export async function readConsoles(qmp: Qmp, args: readonly string[]): Promise<readonly string[]> {
+export async function readConsoles(
+  qmp: QmpAsker,
+  args: readonly string[],
+): Promise<readonly string[]> {
   const protocols = readCommandLine(args).map((option) => consoleOf(option)?.protocol);
   const urls: string[] = [];
   const displays = protocols.includes('VNC') ? await readDisplays(qmp) : [];
@@ -44,7 +47,7 @@ export async function readConsoles(qmp: Qmp, args: readonly string[]): Promise<r
 
 /** Rewrites each VNC display to where it listens now. */
 export async function withCurrentDisplays(
-  qmp: Qmp,
+  qmp: QmpAsker,
   args: readonly string[],
 ): Promise<readonly string[]> {
   const options = readCommandLine(args);
@@ -69,7 +72,7 @@ export async function withCurrentDisplays(
   return writeCommandLine(options.map(current));
 }
 
-function readDisplays(qmp: Qmp): Promise<readonly VncDisplay[]> {
+function readDisplays(qmp: QmpAsker): Promise<readonly VncDisplay[]> {
   return qmp.ask('query-vnc-servers');
 }
 

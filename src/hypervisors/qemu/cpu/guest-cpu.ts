@@ -3,7 +3,7 @@
  * with only a warning, and `host` and `max` differ from host to host.
  */
 import { z } from 'zod';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 
 export interface GuestCpu {
   /** The CPU model's name as QEMU's `-cpu` option takes it, such as `host`. */
@@ -51,7 +51,7 @@ export function asGuestCpu(value: unknown): GuestCpu | null {
  * expansion already reflects the `-cpu` and `-global` options, so there is no need to query each
  * feature.
  */
-export async function readGuestCpu(qmp: Pick<Qmp, 'ask'>): Promise<GuestCpu | null> {
+export async function readGuestCpu(qmp: QmpAsker): Promise<GuestCpu | null> {
   const [first] = await qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast');
   if (first === undefined) return null;
   const get = <T>(property: string): Promise<T> =>

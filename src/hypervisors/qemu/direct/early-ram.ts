@@ -3,9 +3,9 @@
  * could otherwise overwrite a page that has arrived, and no comparison would notice.
  */
 import { statSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { DwcpError } from '../../../util/errors.ts';
 import { type RamFile, type RamPath, sizeOfAll } from '../../vmm/direct/ram-files.ts';
+import { usageOf } from '../../vmm/memory.ts';
 import type { DestinationTerms } from '../launch/destination-terms.ts';
 
 /** A refusal then comes after pages were sent and tracked, which a small VM's copy does not repay. */
@@ -30,10 +30,8 @@ export async function checkLeftAlone(
   found: readonly RamFile[],
   filled: readonly RamPath[],
 ): Promise<void> {
-  const smaps = (await readFile(`/proc/${pid}/smaps`, 'utf8')).split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m);
-  const isTouched = ({ device, inode }: RamFile): boolean =>
-    smaps.some((entry) => entry.includes(` ${device} ${inode} `) && MAPPED.test(entry));
-  if (identities(found) === identities(filled) && !found.some(isTouched)) return;
+  const isTouched = (await usageOf(pid, found)).some((entry) => MAPPED.test(entry));
+  if (identities(found) === identities(filled) && !isTouched) return;
   wasSurprised = true;
   const what =
     "the destination QEMU used the VM's RAM while it started, and pages were already arriving there";

@@ -4,10 +4,10 @@ import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { notCopied } from '../../../protocols/vmm/disks/selection.ts';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 
 export async function refuseShareable(
-  qmp: Qmp,
+  qmp: QmpAsker,
   drives: readonly DriveDefinition[],
   copied: readonly CopiedDisk[],
 ): Promise<void> {

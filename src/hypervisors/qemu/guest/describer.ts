@@ -16,7 +16,7 @@ import type { MigrationSettings } from '../../../protocols/vmm/settings.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, type Steps } from '../../../util/steps.ts';
+import { begin, call, type Steps } from '../../../util/steps.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
 import type { FoundDataPath } from '../source/open.ts';
 import type { QemuGuestParts } from './parts.ts';
@@ -66,11 +66,14 @@ export class Describer {
   *describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
     const { inspector, description, process } = this.#parts;
     const { mayPostcopy = false, mayGoDirect } = wishes;
-    const settings = yield* call<MigrationSettings>((done) => this.#settings.original(done));
+    // Each of these waits for QEMU, /proc and files in turn, so they overlap well.
+    const probe = begin<RamProbe>((done) => inspector.probeRam(done));
+    const original = begin<MigrationSettings>((done) => this.#settings.original(done));
     const { launch, disks } = yield* call<DescribedLaunch>((done) =>
       inspector.describeLaunch(wishes, done),
     );
-    const ram = yield* call<RamProbe>((done) => inspector.probeRam(done));
+    const settings = yield* original;
+    const ram = yield* probe;
     const obstacle = ram.obstacle ?? (yield* talk(process, nestingObstacle()));
     // `mayGoDirect` reads the feature flag that lets dwcp copy the RAM itself, bypassing QEMU's
     // stream. Read the flag at most once and keep the value, so that the migration uses the same

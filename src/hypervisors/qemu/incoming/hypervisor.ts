@@ -140,5 +140,6 @@ function receiveEarly(parts: Omit<IncomingParts, 'qemu'>, done: Completion<Incom
   const opened = attempt(() => new QemuIncoming({ ...parts, qemu: null }));
   if (!opened.ok) return parts.slot.destroy(() => done(opened));
   done(opened);
-  opened.value.start();
+  // Starting a process blocks the agent for several milliseconds, so let the answer leave first.
+  parts.clock.setTimer(parts.clock.nowUs(), () => opened.value.start());
 }

@@ -11,7 +11,7 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { withRunTimeOptions } from '../runtime/run-time.ts';
 import { isMentioned, runningVm } from '../runtime/running-vm.ts';
 import { withNodes } from './block-nodes.ts';
@@ -33,7 +33,7 @@ import {
 } from './plugged-devices.ts';
 
 export interface ArgumentParts {
-  readonly qmp: Qmp;
+  readonly qmp: QmpAsker;
   readonly vm: VmDefinition;
   /** The arguments that started the VM. */
   readonly args: readonly string[];

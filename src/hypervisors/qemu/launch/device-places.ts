@@ -5,7 +5,7 @@
  */
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { idOf, type VmDefinition } from '../../vmm/definition.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { devicePaths } from './device-paths.ts';
 import { readPlugged } from './plugged-devices.ts';
 
@@ -14,7 +14,7 @@ const PLACES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun', 'nr', 'sl
 
 /** Adds each `-device`'s current address to its option. */
 export function withPlaces(
-  qmp: Qmp,
+  qmp: QmpAsker,
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): Promise<readonly CommandOption[]> {
@@ -30,7 +30,7 @@ export function withPlaces(
  * chose. Ports behind a hub are skipped, since QEMU may have added the hub itself.
  */
 export async function withUsbPorts(
-  qmp: Qmp,
+  qmp: QmpAsker,
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): Promise<readonly CommandOption[]> {

@@ -10,7 +10,7 @@ import type { VmDefinition } from '../../vmm/definition.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
 import { placed, readDefinition } from '../../vmm/inventory.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { withConfigFiles } from '../config-files.ts';
 import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
@@ -39,7 +39,7 @@ export interface LaunchTerms extends Readonly<Record<string, unknown>> {
 }
 
 export async function describeLaunch(
-  qmp: Qmp,
+  qmp: QmpAsker,
   pid: number,
   { args: recorded, machine, sharedDisks, monitors = [], pidFile: placedPidFile }: QemuRecord,
   remarks: RemarkList,

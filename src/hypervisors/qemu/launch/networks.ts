@@ -2,7 +2,7 @@
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { tapOptions } from '../network/tap-options.ts';
 
 export interface Network {
@@ -19,7 +19,7 @@ export interface Network {
 }
 
 /** Parses the human monitor's text, because QMP has no query for network backends. */
-export async function readNetworks(qmp: Qmp): Promise<readonly Network[]> {
+export async function readNetworks(qmp: QmpAsker): Promise<readonly Network[]> {
   const command = { 'command-line': 'info network' };
   const text = await qmp.ask<string>('human-monitor-command', command);
   // Each queue of a backend has a line of its own.

@@ -4,7 +4,7 @@ import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { backendOption } from './plugged-memory.ts';
 
 interface DeviceProperty {
@@ -32,11 +32,11 @@ const TOPOLOGY = /^(?:socket|die|module|core|thread|node)-id$/;
 const MODULES: ReadonlySet<string> = new Set(['pc-dimm', 'virtio-mem-pci']);
 const OBJECTS = '/objects/';
 
-export async function isPlugged(qmp: Qmp, { path }: DeviceDefinition): Promise<boolean> {
+export async function isPlugged(qmp: QmpAsker, { path }: DeviceDefinition): Promise<boolean> {
   return qmp.ask<boolean>('qom-get', { path, property: 'hotplugged' });
 }
 
-export async function readPlugged(qmp: Qmp, device: DeviceDefinition): Promise<PluggedDevice> {
+export async function readPlugged(qmp: QmpAsker, device: DeviceDefinition): Promise<PluggedDevice> {
   const { path, type } = device;
   const get = (property: string): Promise<unknown> => qmp.ask('qom-get', { path, property });
   const all = await qmp.ask<readonly DeviceProperty[]>('device-list-properties', {
@@ -100,7 +100,7 @@ function isProcessor({ type }: DeviceDefinition): boolean {
 
 /** The backends of hot-plugged memory modules. `typed` has the ids already on the command line. */
 export async function moduleOptions(
-  qmp: Qmp,
+  qmp: QmpAsker,
   plugged: readonly PluggedDevice[],
   typed: ReadonlySet<string>,
 ): Promise<readonly CommandOption[]> {

@@ -2,7 +2,7 @@
 
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 
 /**
  * The memory backend properties that are copied to the destination. `host-nodes` and `policy` are
@@ -15,7 +15,11 @@ const SETTINGS = [
   'x-use-canonical-path-for-ramblock-id',
 ];
 
-export async function backendOption(qmp: Qmp, id: string, type: string): Promise<CommandOption> {
+export async function backendOption(
+  qmp: QmpAsker,
+  id: string,
+  type: string,
+): Promise<CommandOption> {
   const path = `/objects/${id}`;
   // Each backend type has only some of these properties.
   const asked = SETTINGS.map((property) =>

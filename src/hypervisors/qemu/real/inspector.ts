@@ -30,6 +30,7 @@ import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../vmm/disks/images/files.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
 import { drivesIn, placed, readDevices, readDrives } from '../../vmm/inventory.ts';
+import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
 import { checkSource } from '../checks/source.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
 import { cpuNeeds } from '../cpu/host-cpu.ts';
@@ -88,7 +89,7 @@ export class RealInspector implements QemuInspector {
 
   describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
     this.#examine(async () => {
-      const qmp = await this.#process.qmp();
+      const qmp = snapshotOf(await this.#process.qmp());
       const remarks = new RemarkList();
       const { reference, runDirectory } = this.#process;
       const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
@@ -101,9 +102,10 @@ export class RealInspector implements QemuInspector {
       const { vm, sharedDisks } = launch;
       await refuseShareable(qmp, vm.drives, disks.copied);
       const source = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
-      const files = await describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks);
-      const running = runningVm(qmp, this.#pid, remarks);
-      const runTime = await describeRunTime(running, launch, disks.copied);
+      const [runTime, files] = await Promise.all([
+        describeRunTime(runningVm(qmp, this.#pid, remarks), launch, disks.copied),
+        describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks),
+      ]);
       // Only an older destination reads this. It stalls on hanging storage, so it is no default.
       const namesByKeptDisks = wishes.disks === 'auto';
       const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;

@@ -8,7 +8,7 @@ import type { CarriedBitmaps } from '../../../protocols/qemu/source/carried-bitm
 import { isOurs } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { driveName, readBlocks, readNodes } from './blocks.ts';
 import { isMentioned } from './running-vm.ts';
 
@@ -17,7 +17,7 @@ const NAME_BYTES_MAX = 255;
 const ALIAS = /^[A-Za-z][\w.-]{0,254}$/;
 
 export interface BitmapSource {
-  readonly qmp: Qmp;
+  readonly qmp: QmpAsker;
   /** The destination's command line. */
   readonly options: readonly CommandOption[];
   readonly copied: readonly Pick<CopiedDisk, 'nodeName' | 'file'>[];
@@ -60,7 +60,7 @@ export async function chooseBitmaps(source: BitmapSource): Promise<readonly Carr
 
 /** The destination's check. QEMU would drop all bitmaps over one unknown disk, and carry on. */
 export async function checkBitmapDisks(
-  qmp: Qmp,
+  qmp: QmpAsker,
   carried: readonly CarriedBitmaps[],
 ): Promise<void> {
   if (carried.length === 0) return;

@@ -6,7 +6,7 @@ import { attempt } from '../../../util/steps.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
 import { childrenOf, placed } from '../../vmm/inventory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { readObjects } from './objects.ts';
 import { isMentioned, type RunningVm } from './running-vm.ts';
 
@@ -60,7 +60,7 @@ export async function withChardevs(
   return [...options.flatMap((option) => changes.get(option) ?? option), ...added];
 }
 
-async function readChardevs(qmp: Qmp): Promise<readonly Chardev[]> {
+async function readChardevs(qmp: QmpAsker): Promise<readonly Chardev[]> {
   const chardevs: Chardev[] = [];
   for (const { path, type } of await childrenOf(qmp, '/chardevs')) {
     const kind = type.replace(/^chardev-/, '');

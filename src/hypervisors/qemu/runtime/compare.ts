@@ -4,7 +4,7 @@ import { z } from 'zod';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readDevices } from '../../vmm/inventory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { readBlocks, readNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
 import {
@@ -37,7 +37,7 @@ export function asToldSettings(value: unknown): ToldSettings | null {
   });
 }
 
-async function readSettings(qmp: Qmp): Promise<readonly Setting[]> {
+async function readSettings(qmp: QmpAsker): Promise<readonly Setting[]> {
   const [blocks, nodes, objects, devices, slots] = await Promise.all([
     readBlocks(qmp),
     readNodes(qmp),
@@ -56,7 +56,7 @@ async function readSettings(qmp: Qmp): Promise<readonly Setting[]> {
 
 /** The source's part. */
 export async function tellSettings(
-  qmp: Qmp,
+  qmp: QmpAsker,
   args: readonly string[],
   remarks: RemarkList,
 ): Promise<ToldSettings> {
@@ -73,7 +73,7 @@ export async function tellSettings(
 
 /** The destination's part. Throws `ERR_DWCP_INCOMPATIBLE` if a vital setting stays different. */
 export async function adoptSettings(
-  qmp: Qmp,
+  qmp: QmpAsker,
   told: ToldSettings,
   remarks: RemarkList,
 ): Promise<void> {

@@ -2,7 +2,7 @@
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { childrenOf } from '../../vmm/inventory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { isMentioned, type RunningVm } from './running-vm.ts';
 
 export interface QemuObject {
@@ -27,7 +27,7 @@ const DEFINED_BY: ReadonlyMap<string, readonly string[]> = new Map([
 /** Objects that do nothing unless something else names them. */
 const PASSIVE = /^(?:secret|tls-|authz-|memory-backend-|pr-manager-|thread-context$)/;
 
-export async function readObjects(qmp: Qmp): Promise<readonly QemuObject[]> {
+export async function readObjects(qmp: QmpAsker): Promise<readonly QemuObject[]> {
   const all = await childrenOf(qmp, '/objects');
   return all.map(({ path, type }) => ({ id: path.slice('/objects/'.length), type }));
 }
@@ -76,7 +76,7 @@ function isFilter({ type }: QemuObject): boolean {
 }
 
 /** Each network filter's place in its chain, in the order of the chains. */
-async function readFilters(qmp: Qmp): Promise<Map<string, object>> {
+async function readFilters(qmp: QmpAsker): Promise<Map<string, object>> {
   const text = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info network' });
   const ids = text.split('\n').map((line) => /^ +- (\S+): type=/.exec(line)?.[1]);
   const places = new Map<string, object>();
@@ -87,7 +87,7 @@ async function readFilters(qmp: Qmp): Promise<Map<string, object>> {
   return places;
 }
 
-async function definitionOf(qmp: Qmp, object: QemuObject): Promise<object> {
+async function definitionOf(qmp: QmpAsker, object: QemuObject): Promise<object> {
   const get = (property: string): Promise<unknown> =>
     qmp.ask('qom-get', { path: `/objects/${object.id}`, property });
   // A secret's data never goes onto a command line, which every user of a host can read.

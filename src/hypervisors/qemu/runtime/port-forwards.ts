@@ -1,6 +1,6 @@
 /** The port forwards of user networks, updated for `hostfwd_add` and `hostfwd_remove`. */
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 
 export interface UserNetwork {
   /** Null if QEMU generated the name. */
@@ -14,7 +14,7 @@ const FORWARD = /^(\w*):([^:]*):(\d+)-([^:]*):(\d+)$/;
 const NETWORK_OPTIONS: ReadonlySet<string> = new Set(['netdev', 'nic', 'net']);
 
 /** In the order of their creation. Parses the human monitor's text, because QMP has no such query. */
-export async function readUserNetworks(qmp: Qmp): Promise<readonly UserNetwork[]> {
+export async function readUserNetworks(qmp: QmpAsker): Promise<readonly UserNetwork[]> {
   const text = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usernet' });
   return text.split(/^(?=(?:Hub|VLAN) -?\d+ \()/m).flatMap((part) => {
     const name = /^\w+ -?\d+ \((.+)\):/.exec(part)?.[1];

@@ -7,7 +7,7 @@ import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { bitmapsIn } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { checkBitmapDisks, chooseBitmaps } from './bitmaps.ts';
 import { readBlocks } from './blocks.ts';
 import { withChardevs } from './chardevs.ts';
@@ -57,7 +57,11 @@ export async function describeRunTime(
 }
 
 /** Gives a destination QEMU what `describeRunTime` found. Throws if it cannot take it. */
-export async function adoptRunTime(qmp: Qmp, launch: Launch, remarks: RemarkList): Promise<void> {
+export async function adoptRunTime(
+  qmp: QmpAsker,
+  launch: Launch,
+  remarks: RemarkList,
+): Promise<void> {
   const told = asToldSettings(launch['runTime']);
   if (told !== null) await adoptSettings(qmp, told, remarks);
   await checkBitmapDisks(qmp, bitmapsIn(launch));

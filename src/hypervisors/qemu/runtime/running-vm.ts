@@ -2,10 +2,10 @@
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 
 export interface RunningVm {
-  readonly qmp: Qmp;
+  readonly qmp: QmpAsker;
   readonly pid: number;
   /** The directory against which relative paths resolve. */
   readonly folder: string;
@@ -14,7 +14,7 @@ export interface RunningVm {
   readonly remarks: RemarkList;
 }
 
-export function runningVm(qmp: Qmp, pid: number, remarks: RemarkList): RunningVm {
+export function runningVm(qmp: QmpAsker, pid: number, remarks: RemarkList): RunningVm {
   const started = readCommandLine(commandLine(pid).slice(1));
   return { qmp, pid, folder: folderOf(pid), started, remarks };
 }

@@ -5,7 +5,7 @@
 import { command, type QmpCommand } from '../../../protocols/vmm/dialogue.ts';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { type Block, driveName, type Node } from './blocks.ts';
 import type { QemuObject } from './objects.ts';
 
@@ -79,7 +79,7 @@ export function thresholdSettings(
 }
 
 export function objectSettings(
-  qmp: Qmp,
+  qmp: QmpAsker,
   objects: readonly QemuObject[],
 ): Promise<readonly Setting[]> {
   const wanted = objects.flatMap((object) => {
@@ -97,7 +97,7 @@ export function objectSettings(
 
 /** QEMU refuses to change any other property of a device that exists, or migrates it itself. */
 export function deviceSettings(
-  qmp: Qmp,
+  qmp: QmpAsker,
   devices: readonly DeviceDefinition[],
 ): Promise<readonly Setting[]> {
   const wanted = devices.map(({ path, type }) => {
@@ -116,7 +116,10 @@ interface Property {
 }
 
 /** Skips the properties that an object does not have. */
-async function readProperties(qmp: Qmp, wanted: readonly Property[]): Promise<readonly Setting[]> {
+async function readProperties(
+  qmp: QmpAsker,
+  wanted: readonly Property[],
+): Promise<readonly Setting[]> {
   const read = async ({ path, owner, property, traits }: Property): Promise<Setting> => ({
     name: `${property} of ${owner}`,
     value: await qmp
@@ -142,7 +145,7 @@ interface PciBus {
  * The root PCI bus, where QEMU's default devices are. What lies behind a bridge shows only once a
  * guest has numbered the buses.
  */
-export async function slotSettings(qmp: Qmp): Promise<readonly Setting[]> {
+export async function slotSettings(qmp: QmpAsker): Promise<readonly Setting[]> {
   const buses = (await qmp.ask<readonly PciBus[]>('query-pci').catch(nullIfRefused)) ?? [];
   return (buses.find(({ bus }) => bus === 0)?.devices ?? []).map(({ slot, function: fn, id }) => ({
     name: `the device in PCI slot ${slot.toString(16)}.${fn}`,

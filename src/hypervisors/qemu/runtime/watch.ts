@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isOurs } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { childrenOf } from '../../vmm/inventory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { type Block, driveName, readBlocks } from './blocks.ts';
 import { isSet } from './compare.ts';
 import { readObjects } from './objects.ts';
@@ -17,7 +17,7 @@ export type Watched = Readonly<Record<string, unknown>>;
 
 const USER_NETWORK = 'the user network';
 
-export function readWatched(qmp: Qmp): Promise<Watched> {
+export function readWatched(qmp: QmpAsker): Promise<Watched> {
   return watchedWith(qmp, readBlocks(qmp), readUserNetworks(qmp));
 }
 
@@ -27,7 +27,7 @@ export function readWatched(qmp: Qmp): Promise<Watched> {
  */
 export async function changeSince(
   before: Watched | undefined,
-  qmp: Qmp,
+  qmp: QmpAsker,
   blocks: Promise<readonly Block[]>,
 ): Promise<string | null> {
   if (before === undefined) return null;
@@ -37,7 +37,7 @@ export async function changeSince(
 }
 
 async function watchedWith(
-  qmp: Qmp,
+  qmp: QmpAsker,
   askedBlocks: Promise<readonly Block[]>,
   askedNetworks: Promise<readonly UserNetwork[]>,
 ): Promise<Watched> {

@@ -4,7 +4,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { acceleratorOf } from '../accelerator.ts';
-import type { Qmp } from '../qmp.ts';
+import type { QmpAsker } from '../qmp.ts';
 import { SHARED_RAM } from '../ram-arguments.ts';
 import { thisTrackingHost, trackingProblem } from './host-tracking.ts';
 import { otherWriter } from './other-writers.ts';
@@ -16,7 +16,7 @@ const UNDER_KVM = 'it runs under KVM, and migrations.directUnderKvm is set to fa
  * Says why dwcp cannot copy the VM's RAM directly, and the remedy if there is one. Null if it can.
  */
 export async function directObstacle(
-  qmp: Pick<Qmp, 'ask'>,
+  qmp: QmpAsker,
   pid: number,
   ram: FoundRam,
   directUnderKvm: boolean,

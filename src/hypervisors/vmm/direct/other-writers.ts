@@ -3,11 +3,11 @@
  * scan would miss those writes.
  */
 import { existsSync, readFileSync, statSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { DwcpError } from '../../../util/errors.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
-import type { Qmp } from '../qmp.ts';
+import { usageOf } from '../memory.ts';
+import type { QmpAsker } from '../qmp.ts';
 import type { RamFile } from './ram-files.ts';
 
 const KERNEL_DEVICES: ReadonlyMap<string, string> = new Map([
@@ -31,7 +31,7 @@ const INIT_PID = 1;
  * QEMU. Returns a description of that writer, or null if there is none.
  */
 export async function otherWriter(
-  qmp: Pick<Qmp, 'ask'>,
+  qmp: QmpAsker,
   pid: number,
   files: readonly RamFile[],
 ): Promise<string | null> {
@@ -59,9 +59,13 @@ function kernelDevice(pid: number): string | null {
  * RAM; null if there is none. This asks QEMU instead of searching /proc, because that process maps
  * the RAM only once the guest's driver starts, and may be hidden from us.
  */
-async function externalDevice(qmp: Pick<Qmp, 'ask'>): Promise<string | null> {
-  for (const path of OBJECT_PARENTS) {
-    const children = await qmp.ask<readonly { readonly type: string }[]>('qom-list', { path });
+async function externalDevice(qmp: QmpAsker): Promise<string | null> {
+  const lists = await Promise.all(
+    OBJECT_PARENTS.map((path) =>
+      qmp.ask<readonly { readonly type: string }[]>('qom-list', { path }),
+    ),
+  );
+  for (const children of lists) {
     const types = Array.from(children, ({ type }) => EXTERNAL_TYPE.exec(type)?.[1]);
     const external = types.find((type) => type !== undefined);
     if (external !== undefined) return `the back-end of its ${external}`;
@@ -127,9 +131,5 @@ async function unseenWriter(
 
 /** Whether another process also maps pages of QEMU's RAM, which `smaps` then counts as shared. */
 async function hasSharedPages(pid: number, files: readonly RamFile[]): Promise<boolean> {
-  // The kernel walks all page tables for this file, which is too slow for the event loop.
-  return (await readFile(`/proc/${pid}/smaps`, 'utf8'))
-    .split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m)
-    .filter((entry) => files.some(({ device, inode }) => entry.includes(` ${device} ${inode} `)))
-    .some((entry) => /^Shared_\w+: +[1-9]/m.test(entry));
+  return (await usageOf(pid, files)).some((entry) => /^Shared_\w+: +[1-9]/m.test(entry));
 }

@@ -44,13 +44,16 @@ interface Backend {
  * in the migration stream even when they are shared.
  */
 export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
-  const listed = await qmp.ask<readonly { readonly id?: string }[]>('query-memdev');
+  const [listed, addresses] = await Promise.all([
+    qmp.ask<readonly { readonly id?: string }[]>('query-memdev'),
+    blockAddresses(qmp),
+  ]);
+  // A backend that QEMU cannot describe counts as not shared.
+  const backends = listed.map(({ id = '' }) => readBackend(qmp, id).catch(() => null));
   const mapped = sharedFiles(pid);
-  const addresses = await blockAddresses(qmp);
   const files: RamFile[] = [];
-  for (const { id = '' } of listed) {
-    // A backend that QEMU cannot describe counts as not shared.
-    const backend = await readBackend(qmp, id).catch(() => null);
+  for (const [index, { id = '' }] of listed.entries()) {
+    const backend = (await backends[index]) ?? null;
     const file = backend === null ? null : fileOf(backend, pid, mapped, addresses.get(id));
     if (file === null) return { reason: `its RAM "${id}" is not in a shared file` };
     files.push({ ...file, id });
@@ -70,15 +73,13 @@ export function sizeOfAll(files: readonly Pick<RamPath, 'sizeBytes'>[]): number 
 async function readBackend(qmp: Qmp, id: string): Promise<Backend | null> {
   const path = `/objects/${id}`;
   const get = <T>(property: string): Promise<T> => qmp.ask<T>('qom-get', { path, property });
-  const type = await get<string>('type');
-  if (type !== 'memory-backend-file') return null;
-  return {
-    id,
-    type,
-    isShared: await get<boolean>('share'),
-    path: await get<string>('mem-path'),
-    sizeBytes: await get<number>('size'),
-  };
+  const [type, isShared, file, sizeBytes] = await Promise.all([
+    get<string>('type'),
+    get<boolean>('share'),
+    get<string>('mem-path'),
+    get<number>('size'),
+  ]);
+  return type === 'memory-backend-file' ? { id, type, isShared, path: file, sizeBytes } : null;
 }
 
 /** The address in QEMU of each backend's memory, by id. Empty where QEMU is too old to print addresses. */

@@ -7,7 +7,7 @@ import { digestOfZeros, digestsIn, NEVER } from '../digests/landed-digests.ts';
 import { openRamDigests, type RamDigests } from '../digests/ram-digests.ts';
 import { presentPages } from '../direct/touched-pages.ts';
 import { PAGE_BYTES } from '../memory.ts';
-import type { Qmp } from '../qmp.ts';
+import type { QmpAsker } from '../qmp.ts';
 
 interface Ram {
   readonly pid: number;
@@ -21,7 +21,7 @@ export class SourceDigests implements MemoryDigests {
   readonly #excusesDiscards: boolean;
   #ram: RamDigests | null = null;
 
-  static async of(guest: Ram, qmp: Pick<Qmp, 'ask'>, key: DigestKey): Promise<SourceDigests> {
+  static async of(guest: Ram, qmp: QmpAsker, key: DigestKey): Promise<SourceDigests> {
     const sizes = await qmp.ask<{ readonly 'plugged-memory'?: number }>(
       'query-memory-size-summary',
     );
