@@ -9,20 +9,17 @@
 
 namespace dwcp {
 
-Baselines::Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDigester digester)
-    : region_(std::move(region)),
-      digester_(std::move(digester)),
-      slots_per_stripe_(static_cast<uint32_t>(
-          std::min(region_->page_count(), bytes_max / kPageBytes) / kStripes)),
-      slot_of_(region_->page_count()),
-      slots_(size_t{slots_per_stripe_} * kStripes) {
+Baselines::Baselines(uint64_t page_count, uint64_t bytes_max, PageDigester digester)
+    : digester_(std::move(digester)),
+      slots_per_stripe_(
+          static_cast<uint32_t>(std::min(page_count, bytes_max / kPageBytes) / kStripes)),
+      slot_of_(page_count),
+      slots_(size_t{slots_per_stripe_} * kStripes),
+      duplicates_(page_count) {
   DWCP_CHECK(digester_.keyed(), "deltas and duplicate pages require keyed digests");
   for (size_t i = 0; i < kStripes; i++) {
     stripes_[i].first = static_cast<uint32_t>(i) * slots_per_stripe_;
   }
-  while (duplicate_shift_ > 40 && (uint64_t{1} << (64 - duplicate_shift_)) < slots_.size())
-    duplicate_shift_--;
-  duplicates_ = std::make_unique<std::atomic<uint32_t>[]>(size_t{1} << (64 - duplicate_shift_));
   arena_ = Region::Scratch(std::max<size_t>(1, slots_.size()) * kPageBytes);
 }
 
@@ -53,7 +50,7 @@ uint32_t Baselines::Claim(Stripe& stripe, bool sent_before) {
 }
 
 int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const uint8_t* bytes,
-                       PageDigest digest, uint8_t* out, PageDigest* base) {
+                       PageDigest digest, uint8_t* out, PageDigest* base, bool has_time) {
   Stripe& stripe = StripeOf(page);
   std::lock_guard<std::mutex> lock(stripe.mutex);
   uint32_t& place = slot_of_[page];
@@ -69,7 +66,8 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
     // later deltas.
     if (length == 0) return 0;
   } else {
-    slot = Claim(stripe, place == kSent);
+    const bool is_worth = place == kSent || has_time || stripe.filled < kAlwaysKept / kStripes;
+    slot = is_worth ? Claim(stripe, place == kSent) : static_cast<uint32_t>(slots_.size());
     if (slot == slots_.size()) {
       place = kSent;
       return -1;
@@ -82,38 +80,8 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
   sent.page = static_cast<uint32_t>(page);
   sent.used = true;
   sent.changed = known;
-  // Remember the bytes just sent, as the base of the page's next delta. Copying can be put off only
-  // if the region reports every write to us (it is "confined") and still holds those bytes.
-  sent.stays = region_->confined() && std::memcmp(region_->page(page), bytes, kPageBytes) == 0;
-  if (!sent.stays) Copy(slot, bytes);
+  Copy(slot, bytes);
   return length;
-}
-
-uint64_t Baselines::FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
-                                  PageDigest digest) {
-  std::atomic<uint32_t>& duplicate = duplicates_[digest >> duplicate_shift_];
-  const uint64_t none = slot_of_.size();
-  const uint64_t other = duplicate.load(std::memory_order_relaxed);
-  if (other != page && other < none) {
-    Stripe& stripe = StripeOf(other);
-    std::lock_guard<std::mutex> lock(stripe.mutex);
-    const uint32_t place = slot_of_[other];
-    if (place != kNever && place != kSent) {
-      const Slot& slot = slots_[place - 1];
-      // The other page is identical, but may be referenced only once the peer has acknowledged it.
-      // Return in either case, so that it stays in `duplicates_` for later lookups.
-      if (slot.digest == digest && std::memcmp(Sent(place - 1), bytes, kPageBytes) == 0) {
-        return MayBase(slot.seq, acked_seq) ? other : none;
-      }
-    }
-  }
-  duplicate.store(static_cast<uint32_t>(page), std::memory_order_relaxed);
-  return none;
-}
-
-const uint8_t* Baselines::Sent(uint32_t slot) const {
-  const Slot& sent = slots_[slot];
-  return sent.stays ? region_->page(sent.page) : arena_->page(sent.place);
 }
 
 void Baselines::Copy(uint32_t slot, const uint8_t* bytes) {
@@ -122,17 +90,8 @@ void Baselines::Copy(uint32_t slot, const uint8_t* bytes) {
   std::memcpy(arena_->page(place), bytes, kPageBytes);
 }
 
-void Baselines::Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) {
-  std::lock_guard<std::mutex> lock(StripeOf(page).mutex);
-  const uint32_t place = slot_of_[page];
-  if (place != kNever && place != kSent && slots_[place - 1].stays) {
-    Copy(place - 1, region_->page(page));
-    slots_[place - 1].stays = false;
-  }
-  PutBytes(region_->page(page) + offset, bytes, count);
-}
-
 void Baselines::Forget(uint64_t page) {
+  duplicates_.Forget(page);
   Stripe& stripe = StripeOf(page);
   std::lock_guard<std::mutex> lock(stripe.mutex);
   uint32_t& place = slot_of_[page];

@@ -9,6 +9,7 @@
 #include <mutex>
 #include <vector>
 
+#include "codec/duplicates.h"
 #include "memory/page_digester.h"
 #include "memory/page_table.h"
 #include "memory/region.h"
@@ -17,27 +18,22 @@ namespace dwcp {
 
 // A delta is made only against the page's last sent version, and only once the peer has
 // acknowledged that version.
-class Baselines final : public PageKeeper {
+class Baselines {
  public:
-  // Keeps up to `bytes_max` of sent pages. If the region is confined (see Region::confined), a page
-  // is copied only just before it changes, so the caller must register this object with
-  // Region::SetKeeper.
-  Baselines(std::shared_ptr<Region> region, uint64_t bytes_max, PageDigester digester);
+  // Keeps up to `bytes_max` of sent pages.
+  Baselines(uint64_t page_count, uint64_t bytes_max, PageDigester digester);
   Baselines(const Baselines&) = delete;
   Baselines& operator=(const Baselines&) = delete;
 
   // Records `bytes` as sent in chunk `seq`. Writes the delta to `out` (kDeltaBytesMax) and the
   // base's digest to `base`. Returns the delta's length, or -1 for no delta. Thread-safe.
+  // Most pages are never sent again, so without `has_time` few are copied when first sent.
   int Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const uint8_t* bytes,
-              PageDigest digest, uint8_t* out, PageDigest* base);
-  // Returns another page with exactly these bytes that the peer has acknowledged, or page_count()
-  // if none is known. Call after Advance. Thread-safe.
-  uint64_t FindDuplicate(uint64_t page, uint64_t acked_seq, const uint8_t* bytes,
-                         PageDigest digest);
+              PageDigest digest, uint8_t* out, PageDigest* base, bool has_time);
+  Duplicates& duplicates() { return duplicates_; }
   // Forgets the last sent version of a page, so that no delta is based on it. Call this after the
   // peer refused the page, or after it was sent as a zero page.
   void Forget(uint64_t page);
-  void Change(uint64_t page, size_t offset, const uint8_t* bytes, size_t count) override;
   // The keyed hash with which the receiver checks a page that it rebuilt from a delta or copied
   // from another page.
   const PageDigester& digester() const { return digester_; }
@@ -51,6 +47,8 @@ class Baselines final : public PageKeeper {
   static constexpr uint32_t kNever = 0, kSent = ~0u;
   static constexpr uint32_t kNowhere = ~0u;
   static constexpr uint32_t kProbesMax = 16;
+  // The pages that are copied when first sent even without time to spare: 16 MiB.
+  static constexpr uint32_t kAlwaysKept = 4096;
 
   struct Slot {
     uint64_t seq = 0;
@@ -58,7 +56,6 @@ class Baselines final : public PageKeeper {
     uint32_t page = 0;
     bool used = false;
     bool changed = false;       // changed since the eviction clock hand last passed
-    bool stays = false;         // the region still holds the sent bytes, so no copy is needed
     uint32_t place = kNowhere;  // the copy's page in the arena, assigned at first use
   };
   struct Stripe {
@@ -68,24 +65,18 @@ class Baselines final : public PageKeeper {
   };
 
   Stripe& StripeOf(uint64_t page) { return stripes_[page / 16 % kStripes]; }
-  // Returns the last sent version of the page in `slot`: the region's own page if that is
-  // unchanged, and otherwise our copy.
-  const uint8_t* Sent(uint32_t slot) const;
+  const uint8_t* Sent(uint32_t slot) const { return arena_->page(slots_[slot].place); }
   void Copy(uint32_t slot, const uint8_t* bytes);
   // Allocates an index in `slots_` for a page. Another page is evicted only for a page that was
   // `sent_before`. Returns slots_.size() if no index is available.
   uint32_t Claim(Stripe& stripe, bool sent_before);
 
-  std::shared_ptr<Region> region_;
   const PageDigester digester_;
   uint32_t slots_per_stripe_;
   std::array<Stripe, kStripes> stripes_;
   PageTable<uint32_t> slot_of_;  // for each page: its index in `slots_` plus 1, kNever or kSent
   std::vector<Slot> slots_;
-  // Maps a page digest to the first page seen with that digest, to find duplicate pages. Entries
-  // may be lost.
-  std::unique_ptr<std::atomic<uint32_t>[]> duplicates_;
-  int duplicate_shift_ = 63;
+  Duplicates duplicates_;
   std::shared_ptr<Region> arena_;  // holds the copies; memory is allocated as it fills
   std::atomic<uint32_t> used_{0};
 };

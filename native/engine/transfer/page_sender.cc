@@ -2,6 +2,7 @@
 // entry in the chunk's map.
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "codec/thread_time.h"
 #include "engine/engine.h"
@@ -46,12 +47,31 @@ PageSender::PageSender(Link* link, int handle, TransferName name, uint64_t windo
                        std::shared_ptr<Region> region, PageDigester digester)
     : Sender(link, handle, name, window_bytes),
       region_(std::move(region)),
+      queue_(region_->queue().get()),
       digester_(std::move(digester)),
-      batches_(region_->page_count()) {}
+      batches_(region_->page_count()) {
+  if (queue_ == nullptr) return;
+  queue_watch_ = BellWatch::Open(link->engine(), queue_->sender_bell(), [link] { link->Kick(); });
+  if (queue_watch_ == nullptr) Fail("ERR_DWCP_LIMIT", "the agent is out of file descriptors");
+}
 
 bool PageSender::Send(const PageSet& pages) {
+  DWCP_CHECK(queue_ == nullptr, "a queue makes its own batches");
   if (batches_.full()) return false;
   if (failed_) return true;
+  AddBatch(pages);
+  Advanced();
+  link_->Kick();
+  return true;
+}
+
+// The peer opens its end only when it knows the stream's RAM blocks, and its credit shows that.
+void PageSender::Refill() {
+  if (failed_ || batches_.full() || !batches_.all_in_chunks() || !core_.has_credit()) return;
+  if (const std::optional<PageSet> pages = queue_->Take(core_.next() - 1)) AddBatch(*pages);
+}
+
+void PageSender::AddBatch(const PageSet& pages) {
   const uint64_t streams = std::max<uint64_t>(1, link_->streams().size());
   const uint64_t share_pages =
       batches_.empty() && EncodesAhead()
@@ -69,19 +89,11 @@ bool PageSender::Send(const PageSet& pages) {
   }
   if (references_ != nullptr) references_->Queued(pages);
   batches_.Add(pages, share_pages, core_.next() - 1);
-  Advanced();
-  link_->Kick();
-  return true;
 }
 
 void PageSender::Tick(uint64_t now_us) {
   if (references_ == nullptr) return;
   references_->Tick(now_us, !failed_ && batches_.pending_pages() > 0, EncodesAhead());
-}
-
-std::optional<uint64_t> PageSender::LastSequence() const {
-  if (!batches_.all_in_chunks()) return std::nullopt;
-  return core_.next() - 1;
 }
 
 void PageSender::UsePolicy(const CodecPolicy& policy) {
@@ -95,7 +107,10 @@ CodecChooser& PageSender::chooser() const {
 }
 
 // A probe's result decides how the first chunk is encoded, and pages beside it would distort it.
-bool PageSender::HasWork() { return batches_.HasWork() && !link_->IsProbed(); }
+bool PageSender::HasWork() {
+  if (queue_ != nullptr) Refill();
+  return batches_.HasWork() && !link_->IsProbed();
+}
 
 bool PageSender::EncodesAhead() const { return chooser().policy().kind != CodecPolicy::Kind::kRaw; }
 
@@ -118,7 +133,7 @@ PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
 
 uint64_t PageSender::Advance(const Share& share, uint64_t page) const {
   const uint64_t next = share.After(page);
-  if (next < share.end && next != page + 1) PrefetchPage(region_->page(next));
+  if (next < share.end && next != page + 1) PrefetchPage(PageBytes(next));
   return next;
 }
 
@@ -169,22 +184,22 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
     MapWriter map(buffer->map());
     while (page < share.end && built.whole < raw_pages_max && !map.full()) {
       const uint64_t next = Advance(share, page);
-      if (IsZeroPage(region_->page(page))) {
+      if (IsZeroPage(PageBytes(page))) {
         if (sent) sent->Forget(page);
         map.Add(page, true);
         built.zero++;
-      } else if (may_skip && page != share.first && sent->IsUnchanged(page, region_->page(page))) {
+      } else if (may_skip && page != share.first && sent->IsUnchanged(page, PageBytes(page))) {
         // Skip a page that is unchanged since it was last sent. The first page is never skipped,
         // because a chunk must not be empty.
         unchanged++;
       } else if (buffer->holds == Holds::kCiphertext) {
-        buffer->sources.push_back(region_->page(page));
+        buffer->sources.push_back(PageBytes(page));
         built.whole++;
         map.Add(page, false);
       } else {
         uint8_t* copy = buffer->payload + built.whole * kPageBytes;
         // The guest goes on writing, so everything else reads this copy.
-        std::memcpy(copy, region_->page(page), kPageBytes);
+        std::memcpy(copy, PageBytes(page), kPageBytes);
         if (page_crcs != nullptr) page_crcs[built.whole] = CrcOfPage(copy);
         if (sent) sent->Note(page, copy);
         built.whole++;
@@ -229,12 +244,13 @@ bool PageSender::AwaitsContent() {
 bool PageSender::MayEncode() {
   const bool has_work = !failed_ && !retired_ && EncodesAhead() && HasWork() && !AwaitsContent();
   // While storage is full, chunks get no references. Build only enough to keep the link busy.
-  const size_t ahead_max =
-      references_ != nullptr && references_->is_full() ? 1 : link_->ahead_max();
-  const bool may =
-      has_work && batches_.MayName() && ready_.size() + encoding_ < ahead_max && HasRoom();
-  if (!may) chunks_in_a_row_ = 0;
-  return may;
+  const bool is_storage_full = references_ != nullptr && references_->is_full();
+  const size_t ahead_max = is_storage_full ? 1 : link_->ahead_max();
+  if (batches_.pending_pages() == 0) chunks_in_a_row_ = 0;
+  if (!has_work || !batches_.MayName()) return false;
+  const bool has_room = ready_.size() + encoding_ < ahead_max && HasRoom();
+  if (!has_room && !is_storage_full) was_link_full_ = true;
+  return has_room;
 }
 
 void PageSender::EncodeAhead(PageEncoder* encoder) {
@@ -247,22 +263,23 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const uint64_t baseline_bytes = digester_.keyed() ? chooser.policy().baseline_bytes : 0;
   if (baseline_bytes == 0) baselines_.reset();
   if (baseline_bytes > 0 && baselines_ == nullptr) {
-    baselines_ = std::make_shared<Baselines>(region_, baseline_bytes, digester_);
-    region_->SetKeeper(baselines_);
+    baselines_ = std::make_shared<Baselines>(page_count(), baseline_bytes, digester_);
   }
   const std::shared_ptr<Baselines> baselines = baselines_;
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
                          references_ != nullptr ? references_->index() : nullptr);
   // Encoders that are faster than the link would have filled their queue by now.
-  const CodecTrial trial =
-      chooser.Next(/*is_link_waiting=*/++chunks_in_a_row_ > link_->ahead_max());
+  if (was_link_full_ || ++chunks_in_a_row_ > link_->ahead_max()) chooser.Steer(was_link_full_);
+  if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
+  const CodecTrial trial = chooser.Next();
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
   const Share share = TakeShare(chunk_bytes);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
-  const EncodeContext context{baselines.get(), &filter, seq, core_.cumulative(), share.is_resend};
+  const EncodeContext context{baselines.get(),    &filter,         seq,
+                              core_.cumulative(), share.is_resend, chooser.has_time()};
   EncodedPages built;
   uint64_t page = share.first;
   uint64_t cpu_us, took_us;
@@ -273,7 +290,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     while (page < share.end && !encoder->full()) {
       const uint64_t next = Advance(share, page);
       filter.At(page);
-      encoder->Add(page, region_->page(page));
+      encoder->Add(page, PageBytes(page));
       page = next;
     }
     built = encoder->Finish(trial, buffer->payload);
@@ -336,7 +353,9 @@ void PageSender::Released(const Buffer& buffer) {
 }
 
 void PageSender::Advanced() {
-  for (size_t landed = batches_.TakeLanded(core_.cumulative()); landed > 0; landed--) {
+  size_t landed = batches_.TakeLanded(core_.cumulative());
+  if (queue_ != nullptr) return queue_->Acknowledge(landed);
+  for (; landed > 0; landed--) {
     if (first_round_batches_ > 0) first_round_batches_--;
     link_->engine()->Emit(Event{"batchAcked", handle_, "", "", 0, {}, {}});
   }
@@ -352,7 +371,7 @@ void PageSender::Fail(const std::string& code, const std::string& message) {
 SendCounters PageSender::counters() const {
   SendCounters counters = counters_;
   counters.wire_bytes = wire_bytes_;
-  counters.pending_pages = batches_.pending_pages();
+  counters.pending_pages = batches_.pending_pages() + (queue_ ? queue_->waiting_pages() : 0);
   counters.baseline_bytes = baselines_ == nullptr ? 0 : baselines_->bytes();
   if (references_ != nullptr) {
     counters.indexed_bytes = references_->indexed_bytes();
