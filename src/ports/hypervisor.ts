@@ -210,6 +210,8 @@ export interface OutgoingOptions extends TransferName, StreamSourceOptions {
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
   readonly profile: TransferProfile;
+  /** The hosts will compare the VM's memory; default false. */
+  readonly verifies?: boolean;
   /** The VM may be throttled so that the migration converges; default false. */
   readonly mayThrottle?: boolean;
   readonly onFailure: (error: DwcpError) => void;

@@ -58,6 +58,7 @@ export function outgoingSettings(
     disks,
     mayThrottle: (asked?.throttlePercentMax ?? 0) > 0,
     mayPostcopy: terms.allowPostcopy,
+    verifies: terms.verify !== 'off',
     profile: asked?.profile ?? 'v3',
     launch: JSON.parse(terms.launchJson) as GuestDescription['launch'],
   };

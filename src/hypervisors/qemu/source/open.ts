@@ -28,7 +28,7 @@ import {
 } from '../../../protocols/vmm/source/prepare.ts';
 import { causeWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
 import { isLive, refusalOfRunState, statusOf } from '../../../protocols/vmm/status.ts';
-import type { Completion } from '../../../util/errors.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../../util/steps.ts';
 import { talk } from '../../vmm/run-dialogue.ts';
 import { connectQemu, linkState } from './dedicated.ts';
@@ -131,12 +131,19 @@ function* openStream(
     yield* talk(process, prepareStream(features));
     yield* talk(process, carryBitmaps(bitmapsOf(opening.options), false));
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
+    if (opening.options.verifies) requireComparable(digests, path);
     const parts = yield* takeControl(opening, opening.canWait && asksToWait(features));
     return new StreamOutgoing(parts, path, digests, connection);
   } catch (error) {
     connection?.close();
     throw error;
   }
+}
+
+function requireComparable({ blocks = [] }: MemoryDigests, { route, memory }: DataPath): void {
+  if (blocks.length === 0 || route === 'pages') return;
+  const what = `the RAM of several NUMA nodes cannot be verified in an unparsed stream (${memory.reason})`;
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate with --verify off.' });
 }
 
 function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {

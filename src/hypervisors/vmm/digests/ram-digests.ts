@@ -45,6 +45,12 @@ export function ramAddress(pid: number, memoryBytes: number): bigint | null {
   }
 }
 
+/** As `ramAddress`, but null if the RAM is in a shared file. */
+export function privateRamAddress(pid: number, memoryBytes: number): bigint | null {
+  const [address = null, other] = privateMappings(pid, memoryBytes);
+  return other === undefined ? address : null;
+}
+
 /** Whether this process may read and write the memory of process `pid`. */
 export function canReachMemory(pid: number): boolean {
   try {

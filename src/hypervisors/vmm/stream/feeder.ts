@@ -22,7 +22,6 @@ import type {
 import type { Feeder, FeederOptions, Replacement } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
-import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
 import type { LandedDigests } from '../digests/landed-digests.ts';
@@ -179,7 +178,10 @@ export class QemuFeeder implements Feeder {
       { transferId: pagesTransferId(transferId), epoch, digestKey, region },
       ({ error }) => {
         const isOfRam = error.code === 'ERR_DWCP_STORAGE';
-        this.#tell({ type: 'failed', error: isOfRam ? unplaced('it has no memory there') : error });
+        this.#tell({
+          type: 'failed',
+          error: isOfRam ? unplaced(error.message.replace(/^.*: /, '')) : error,
+        });
       },
     );
     const firstRamPage = firstPageOf(description.memoryBytes, blockBytes);
@@ -188,7 +190,8 @@ export class QemuFeeder implements Feeder {
 
   /** Pages travel on other connections than the device state, which may get here first. */
   #awaitLastPages(): void {
-    assert(this.#pages !== null, 'the RAM ends after its blocks were found');
+    // The transfer of pages could not be opened, which was reported.
+    if (this.#pages === null) return;
     const { receiver, firstRamPage } = this.#pages;
     if (!receiver.hasLanded?.(this.#target.lastSequence())) {
       setTimeout(() => this.#whileLinked(() => this.#awaitLastPages()), LAST_PAGES_POLL_MS);

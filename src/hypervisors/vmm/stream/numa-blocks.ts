@@ -1,5 +1,6 @@
 /** Finds the RAM blocks of a VM whose memory is split into NUMA nodes. */
 import { fieldsOf, listOf, numberOf } from '../../../protocols/vmm/answers.ts';
+import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import type { Qmp } from '../qmp.ts';
 
 export interface NumaBlock {
@@ -25,7 +26,7 @@ export async function findNumaBlocks(
   const modules = listOf(await qmp.ask('query-memory-devices'));
   const ofModules = modules.map((module) => fieldsOf(module['data'])['memdev']);
   const monitor = async (line: string): Promise<string> =>
-    String(await qmp.ask('human-monitor-command', { 'command-line': line }));
+    String(await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfRefused));
   const ranges = [...(await monitor('info mtree -f')).matchAll(RAM_RANGE)];
   const blocks: NumaBlock[] = [];
   for (const { id, size } of backends) {

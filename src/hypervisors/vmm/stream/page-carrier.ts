@@ -17,7 +17,7 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
-import { ramAddress } from '../digests/ram-digests.ts';
+import { privateRamAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /** Firmware and ACPI tables are smaller. They stay in the stream, where QEMU may resize them. */
@@ -135,10 +135,13 @@ export class PageCarrier implements Carrier {
     link.cache?.(() => this.#openRam());
   }
 
-  /** The cache must read the RAM during the migration, because afterwards this QEMU is killed. */
+  /**
+   * The cache must read the RAM during the migration, because afterwards this QEMU is killed. RAM in
+   * a file is left out: reading would fill the holes by which verification knows a balloon's pages.
+   */
   #openRam(): NativeRegion | null {
     const { pid, memoryBytes } = this.#qemu;
-    const address = ramAddress(pid, memoryBytes);
+    const address = privateRamAddress(pid, memoryBytes);
     return address === null ? null : openProcessRam(pid, address, memoryBytes);
   }
 

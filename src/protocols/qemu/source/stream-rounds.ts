@@ -102,12 +102,13 @@ export class StreamRounds {
   carried(): Effects {
     if (!this.#phases.is('draining')) return [];
     this.#phases.enter('measuring');
-    return [execute('roundCounts', 'query-migrate')];
+    // Read again first: a QEMU that has begun its switchover answers only when it has written all.
+    return [READ, execute('roundCounts', 'query-migrate')];
   }
 
   counted(query: Outcome<unknown>): Effects {
     if (!this.#phases.is('measuring')) return [];
-    return query.ok ? this.measure(query.value) : [READ, ...this.fail(query.error)];
+    return query.ok ? this.measure(query.value) : this.fail(query.error);
   }
 
   /**
@@ -136,7 +137,7 @@ export class StreamRounds {
     this.#phases.enter('between');
     this.#roundsDone += 1;
     this.#pagesBefore = this.#pagesMeasured;
-    return [READ, granted('round', report)];
+    return [granted('round', report)];
   }
 
   fail(error: DwcpError): Effects {

@@ -121,6 +121,13 @@ test("QEMU's own pause ends the round, also when the first query about it timed 
   assert.deepEqual(measure(bench.send({ type: 'carried' })).results, ['round ok']);
 });
 
+test('a round reads on before it asks QEMU, which may be blocked in its last pass', () => {
+  const source = new StreamSource('vm', false, { socketPath: '/out', route: 'pages' });
+  source.step({ type: 'round', nowUs: 0 });
+  source.step({ type: 'event', event: { name: 'MIGRATION_PASS', data: { pass: 2 } } });
+  assert.deepEqual(source.step({ type: 'carried' })[0], { type: 'setReading', isReading: true });
+});
+
 function dedicated(): Stream {
   const options = { socketPath: '/out', route: 'dedicated' as const };
   return new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options));
