@@ -49,6 +49,8 @@ constexpr double kStarvedGrowth = 1.02, kNearly = 0.95, kMost = 0.8;
 constexpr double kWireWeight = 0.2;
 // How far one chunk moves the choice, in steps of the ladder.
 constexpr double kLean = 1.0 / 8, kLeanMost = 2;
+// A wire that carries less than this share of its known rate does not limit the transfer.
+constexpr double kBusyShare = 0.75;
 // Below this rate, copying a page takes a few percent of the time that the link needs for it.
 constexpr double kLeisurelyBelow = 20e6;
 constexpr double kAlwaysCompressedBelow = kUsual[kLz4Step].rate / 2;
@@ -81,6 +83,7 @@ CodecChooser::CodecChooser(uint32_t workers) : workers_(workers) {
 
 void CodecChooser::SetPolicy(const CodecPolicy& policy) {
   policy_ = policy;
+  is_wire_busy_ = true;
   if (policy.wire_bytes_per_sec == 0) return;
   wire_rate_ = std::min(static_cast<double>(policy.wire_bytes_per_sec), kWireMax);
   // The network may be slower than a bandwidth limit, so the first measurement replaces this rate.
@@ -135,7 +138,8 @@ CodecChoice CodecChooser::Best() const {
 // The estimates are averages, and cannot know what else needs the processors. The queue shows that
 // at once. The best rate usually lies between two codecs, and leaning back and forth mixes them.
 void CodecChooser::Steer(bool is_link_full) {
-  is_link_full_ = is_link_full;
+  // A slow receiver fills the queue too, and no codec helps against that.
+  is_link_full_ = is_link_full && is_wire_busy_;
   const size_t best = BestStep();
   if (best < kLz4Step) return;
   // Where there is time for a thorough codec, the link waits for something else, such as storage.
@@ -144,7 +148,7 @@ void CodecChooser::Steer(bool is_link_full) {
   // The steps above the thorough one cost several times as much, for a few percent.
   const double most = best < kThoroughStep ? kLeanMost : 1;
   lean_ =
-      std::clamp(lean_ + (is_link_full ? kLean : -kLean), -static_cast<double>(best - least), most);
+      std::clamp(lean_ + (is_link_full_ ? kLean : -kLean), -static_cast<double>(best - least), most);
 }
 
 size_t CodecChooser::LeaningStep() const {
@@ -203,6 +207,7 @@ void CodecChooser::Encoded(const CodecTrial& trial, const CodecCost& cost,
 void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) {
   if (took_us == 0) return;
   const double rate = static_cast<double>(bytes) * 1e6 / static_cast<double>(took_us);
+  is_wire_busy_ = rate >= kBusyShare * static_cast<double>(policy_.wire_bytes_per_sec);
   if (starved) {
     // The link was not saturated, so `rate` is only a lower bound of its capacity. Raise the
     // estimate a little, unless there was little to send. A saturated interval will correct it.

@@ -76,6 +76,7 @@ class CodecChooser {
   double cpu_us_ = 100e3, took_us_ = 100e3;
   double lean_ = 0;  // in steps of kCodecLadder
   bool is_link_full_ = true;
+  bool is_wire_busy_ = true;  // in the last interval
   uint32_t turns_ = 0;
   // Measurements of recent chunks, scaled to what LZ4 would have achieved on them. Every codec's
   // estimate is derived from this one sum, so all of them follow a change in the data.

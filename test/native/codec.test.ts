@@ -123,6 +123,17 @@ test('the codec gets cheaper while the link waits, and stronger while it is full
   assert.equal(after(fast, 1000, true), 'zstd:2');
 });
 
+test('a full queue asks for no stronger codec while the wire is far below its known rate', () => {
+  const levelAt = (bytesPerSec: number): number => {
+    const chooser = new CodecChooser(2);
+    chooser.setPolicy('adaptive', 'none', 0, 30e6);
+    chooser.acknowledged(bytesPerSec, 1e6, false);
+    for (let i = 0; i < 100; i += 1) chooser.next(true);
+    return chooser.next().level;
+  };
+  assert.deepEqual([29e6, 15e6].map(levelAt), [12, 1]);
+});
+
 test("the first chunk's codec fits the rate that the policy names, until a slower one is measured", () => {
   const chooser = new CodecChooser(2);
   const firstAt = (wireBytesPerSec: number): string => {

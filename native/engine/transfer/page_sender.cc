@@ -259,7 +259,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
                          references_ != nullptr ? references_->index() : nullptr);
   // Encoders that are faster than the link would have filled their queue by now.
-  if (was_link_full_ || ++chunks_in_a_row_ > link_->ahead_max()) chooser.Steer(was_link_full_);
+  if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max()) chooser.Steer(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
   const CodecTrial trial = chooser.Next();
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
