@@ -97,10 +97,10 @@ void PageReceiver::WriteRun(uint64_t first, uint64_t end, const uint8_t* bytes) 
     if (region_->mapped() && digests_[page] == kNeverLanded) {
       // The kernel clears a new page on this first touch, which leaves it in the cache. Stores that
       // bypass the cache would have to evict it first.
-      std::memcpy(region_->page(page), bytes, kPageBytes);
-    } else if (region_->mapped()) {
-      region_->Write(page, 1, bytes);
+      digests_.Set(page, digester_.CopyAndDigest(region_->page(page), bytes));
+      continue;
     }
+    if (region_->mapped()) region_->Write(page, 1, bytes);
     digests_.Set(page, digester_.Digest(bytes));
   }
 }

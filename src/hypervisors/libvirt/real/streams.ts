@@ -3,7 +3,7 @@ import type { DomainStreams, StreamedVm } from '../../../ports/libvirt/host.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { SourceDigests } from '../../vmm/stream/source-digests.ts';
@@ -26,7 +26,7 @@ export function realStreams(runDirectory: string): DomainStreams {
   };
 }
 
-function monitorOf(vm: StreamedVm): Pick<Qmp, 'ask'> {
+function monitorOf(vm: StreamedVm): QmpAsker {
   return {
     ask: <T>(command: string, args: QmpArguments = {}) =>
       promised<unknown>((done) => vm.execute(command, args, done)) as Promise<T>,
