@@ -26,7 +26,6 @@ import {
   ServerWatch,
   serverWitness,
 } from './server.ts';
-import { withWarmMemory } from './warm-memory.ts';
 
 interface Move {
   /** Until the guest's first output at the destination. */
@@ -56,11 +55,9 @@ export function domainResult(
       say(`libvirt domain, ${side}: ${ms} ms, downtime ${downtimeMs} ms, ${sent} sent`);
       return move;
     };
-    return await withWarmMemory(join(lab.inMemory, 'pool'), 3 * SERVER_BYTES, async () => {
-      // virsh goes first, because it may not migrate a domain that dwcp manages.
-      const theirs = hasPeer ? [await measure(PEER, byVirsh)] : [];
-      return compared(await measure('dwcp', byDwcp), theirs);
-    });
+    // virsh goes first, because it may not migrate a domain that dwcp manages.
+    const theirs = hasPeer ? [await measure(PEER, byVirsh)] : [];
+    return compared(await measure('dwcp', byDwcp), theirs);
   });
 }
 

@@ -78,7 +78,6 @@ export class LibvirtCluster {
   readonly #agents = new Map<string, AgentConnection>();
   readonly #cleanUps: (() => unknown)[] = [];
   #network: Network | null = null;
-  #inMemory: string | null = null;
   #stopping: Promise<void> | null = null;
 
   constructor(options: LabOptions = {}) {
@@ -122,11 +121,6 @@ export class LibvirtCluster {
 
   get network(): Network {
     return present(this.#network, 'network');
-  }
-
-  /** A directory in memory, which goes with the lab. */
-  get inMemory(): string {
-    return present(this.#inMemory, 'workspace');
   }
 
   /** Available once `settled` has seen that host. */
@@ -275,7 +269,6 @@ export class LibvirtCluster {
     const { release = 13, emulated = [], dwcp, nfs = true, onDisk } = this.#options;
     const workspace = createWorkspace();
     this.#cleanUps.push(workspace.remove);
-    this.#inMemory = workspace.inMemory;
     const network = await startNetwork(this.#options.network ?? 'switch');
     this.#network = network;
     this.#cleanUps.push(network.stop);
