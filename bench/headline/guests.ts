@@ -1,4 +1,5 @@
 /** The headline's guests: each is taken from the cache, or booted and saved there. */
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { formatBytes } from '../../src/util/units.ts';
 import type { VmRun } from '../migration/qemu-run.ts';
@@ -79,7 +80,13 @@ export async function keyValueGuests(
   });
   const saved = await keyValueVm({ ...plan, stateFolder });
   const vm = withRamIn(saved, ramDirectory);
-  return { 'key-value': async () => ({ vm, witness: () => clientWitness(saved, enterClient) }) };
+  const prepare = async () => {
+    // The client would look for the guest where the last run left it, for half a minute.
+    const [enter = '', ...args] = [...enterClient, 'ip', 'neighbour', 'flush', 'all'];
+    execFileSync(enter, args);
+    return { vm, witness: () => clientWitness(saved, enterClient) };
+  };
+  return { 'key-value': prepare };
 }
 
 export async function serverGuests(site: GuestSite, files: ServerFiles): Promise<Guests> {
