@@ -1,5 +1,8 @@
 // Finds a page that the peer already has under another number. It keeps only digests, so it covers
 // far more pages than the copies of `Baselines`. The peer checks the digest again before it copies.
+//
+// Verification uses the same digests, so it would not notice a collision among millions of pages.
+// A duplicate must therefore have the same CRC too.
 #pragma once
 #include <algorithm>
 #include <array>
@@ -9,6 +12,7 @@
 
 #include "core/reuse.h"
 #include "memory/page_digester.h"
+#include "memory/page_kernels.h"
 #include "memory/page_table.h"
 
 namespace dwcp {
@@ -21,14 +25,15 @@ class Duplicates {
 
   // Records that `page` is sent with this digest in chunk `seq`. Returns another page that was last
   // sent with the same digest, if the peer has acknowledged it.
-  std::optional<uint32_t> Note(uint64_t page, PageDigest digest, uint64_t seq, uint64_t acked_seq) {
+  std::optional<uint32_t> Note(uint64_t page, PageDigest digest, PageCrc crc, uint64_t seq,
+                               uint64_t acked_seq) {
     SetTag(page, TagOf(digest));
     const uint64_t at = (digest >> 32) % buckets_.size();
     std::lock_guard<std::mutex> lock(stripes_[at % kStripes]);
     Bucket& bucket = buckets_[at];
     Entry* place = &bucket[page % bucket.size()];
     for (Entry& entry : bucket) {
-      if (entry.digest != digest) {
+      if (entry.digest != digest || entry.crc != crc) {
         if (entry.seq == 0) place = &entry;
         continue;
       }
@@ -40,7 +45,7 @@ class Duplicates {
       break;
     }
     // A sequence number that does not fit leaves the entry free.
-    *place = {digest, static_cast<uint32_t>(page), seq >> 32 ? 0 : static_cast<uint32_t>(seq)};
+    *place = {digest, crc, static_cast<uint32_t>(page), seq >> 32 ? 0 : static_cast<uint32_t>(seq)};
     return std::nullopt;
   }
 
@@ -48,11 +53,12 @@ class Duplicates {
   void Forget(uint64_t page) { SetTag(page, 0); }
 
  private:
-  // At most 64 MiB, for 12 GiB of pages. Beyond that, newer pages replace older ones.
+  // At most 96 MiB, for 12 GiB of pages. Beyond that, newer pages replace older ones.
   static constexpr uint64_t kBucketsMax = 1 << 20;
   static constexpr size_t kStripes = 64;
   struct Entry {
     PageDigest digest;
+    PageCrc crc;
     uint32_t page;
     uint32_t seq;  // 0 marks a free entry
   };

@@ -65,7 +65,7 @@ void PageEncoder::Add(uint64_t page, const void* bytes) {
   if (baselines != nullptr) {
     if (context_.whole) baselines->Forget(page);
     digest = baselines->digester().Digest(copy);
-    duplicate = baselines->duplicates().Note(page, digest, context_.seq, context_.acked_seq);
+    duplicate = baselines->duplicates().Note(page, digest, crc, context_.seq, context_.acked_seq);
   }
   if (AddDelta(page, digest)) {
     Name(page, EntryKind::kDelta);

@@ -9,7 +9,8 @@ namespace dwcp {
 namespace {
 
 // Few pages may wait for the sender, because QEMU takes them for delivered. If it pauses the VM by
-// itself, they add to the downtime.
+// itself, they add to the downtime. So a batch is what the sender gets through in about this time.
+constexpr auto kBatchTime = std::chrono::milliseconds(20);
 constexpr size_t kWaitingBuffersMax = 8;
 constexpr size_t kWaitingPagesMax = 32768;
 // Pages in chunks may be many more, for a long round trip or while storage is read.
@@ -30,7 +31,7 @@ void PageQueue::WakeReader() {
 
 bool PageQueue::HasRoom() {
   std::lock_guard<std::mutex> lock(mutex_);
-  return Await(waiting_buffers_ < kWaitingBuffersMax && waiting_.size() < kWaitingPagesMax &&
+  return Await(waiting_buffers_ < waiting_buffers_max_ && waiting_.size() < kWaitingPagesMax &&
                kept_.size() < kKeptBuffersMax);
 }
 
@@ -64,6 +65,7 @@ std::optional<uint64_t> PageQueue::LastSequence() {
 
 std::optional<PageSet> PageQueue::Take(uint64_t last_sequence) {
   std::lock_guard<std::mutex> lock(mutex_);
+  if (taken_at_) AdaptWaitingLimit();
   sender_waits_ = waiting_.empty();
   if (sender_waits_) {
     if (!last_sequence_) WakeReader();
@@ -72,9 +74,16 @@ std::optional<PageSet> PageQueue::Take(uint64_t last_sequence) {
   }
   PageSet batch = PageSet::Of(page_count_, waiting_);
   waiting_.clear();
+  taken_at_ = std::chrono::steady_clock::now();
   batch_buffers_.push_back(std::exchange(waiting_buffers_, 0));
   WakeReader();
   return batch;
+}
+
+void PageQueue::AdaptWaitingLimit() {
+  const auto took = std::chrono::steady_clock::now() - *std::exchange(taken_at_, std::nullopt);
+  if (took > kBatchTime) waiting_buffers_max_ = std::max<size_t>(1, waiting_buffers_max_ / 2);
+  if (took < kBatchTime / 2 && waiting_buffers_max_ < kWaitingBuffersMax) waiting_buffers_max_++;
 }
 
 void PageQueue::Acknowledge(size_t batches) {

@@ -4,7 +4,7 @@
 // Pages are not copied: they stay in the buffer that the stream was read into, and never change
 // there. A newer version of a page lies in a later buffer, and buffers are freed in order.
 #pragma once
-#include <atomic>
+#include <chrono>
 #include <cstdint>
 #include <deque>
 #include <memory>
@@ -54,6 +54,7 @@ class PageQueue {
   // Returns `is_met`, and otherwise arranges for the reader's bell to ring.
   bool Await(bool is_met);
   void WakeReader();
+  void AdaptWaitingLimit();
 
   const uint64_t page_count_;
   Bell reader_bell_, sender_bell_;
@@ -61,7 +62,9 @@ class PageQueue {
 
   std::mutex mutex_;  // guards the fields below
   std::vector<uint32_t> waiting_;
-  size_t waiting_buffers_ = 0;
+  size_t waiting_buffers_ = 0, waiting_buffers_max_ = 1;
+  // When the sender took the batch that it is working on.
+  std::optional<std::chrono::steady_clock::time_point> taken_at_;
   std::deque<Buffer> kept_;
   std::deque<size_t> batch_buffers_;  // how many of `kept_` each unacknowledged batch has
   // The newest is used first, because it is the likeliest to be in the processor's cache.

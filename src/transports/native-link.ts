@@ -162,24 +162,10 @@ export class NativeBulkLink implements BulkLink {
   }
 
   sendPages(options: PageSendOptions, listener: Listener<SendEvent>): PageSender {
-    const {
-      transferId,
-      epoch,
-      region,
-      profile = 'v3',
-      isZeroCopy = false,
-      digestKey = null,
-    } = options;
+    const { transferId, epoch, region, profile = 'v3', isZeroCopy = false } = options;
+    const key = keyBytes(options.digestKey ?? null);
     const handle = this.#opened(
-      this.#engine.sendPages(
-        this.id,
-        transferId,
-        epoch,
-        region,
-        profile,
-        isZeroCopy,
-        keyBytes(digestKey),
-      ),
+      this.#engine.sendPages(this.id, transferId, epoch, region, profile, isZeroCopy, key),
     );
     let last = NO_SEND_COUNTERS;
     const counters = (): PageSendCounters => {
@@ -220,7 +206,7 @@ export class NativeBulkLink implements BulkLink {
 
   cache(open: () => Region | null): void {
     const region = this.#cache && open();
-    if (region) this.#keep(region, 1);
+    if (region) this.#cache?.keep(region);
     region?.close();
   }
 
