@@ -147,8 +147,8 @@ void CodecChooser::Steer(bool is_link_full) {
   const size_t least = best >= kThoroughStep ? kZstdStep : kLz4Step;
   // The steps above the thorough one cost several times as much, for a few percent.
   const double most = best < kThoroughStep ? kLeanMost : 1;
-  lean_ =
-      std::clamp(lean_ + (is_link_full_ ? kLean : -kLean), -static_cast<double>(best - least), most);
+  lean_ = std::clamp(lean_ + (is_link_full_ ? kLean : -kLean), -static_cast<double>(best - least),
+                     most);
 }
 
 size_t CodecChooser::LeaningStep() const {
