@@ -12,6 +12,8 @@ const END = '<!-- bench-table: end -->';
 const MIB = 2 ** 20;
 /** The label of the row that all ratios refer to. */
 const OURS = 'dwcp';
+/** QEMU or libvirt without tuning. */
+const DEFAULT_PEER = /^QEMU, one stream$|virsh migrate/;
 
 /** The saved outputs of `dwcp bench NAME --json`, sorted by file name. */
 function documents(bench) {
@@ -70,27 +72,35 @@ function figure(value) {
 
 /** The README's table: one row for each case, with every target that it missed. */
 function headlineSummary({ commit, machine, results }) {
-  const rows = results.map(({ case: title, ours, peers: [peer], targets, details: [downtime] }) => {
-    const [name, work] = title.split(/: (.*)/);
-    const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what, peer)));
-    const both = (one, other, show) => `${show(one.median)} / ${show(other.median)}`;
-    return row([
-      `\`${name}\``,
-      work,
-      peer.name,
-      both(ours, peer, (ms) => (ms / 1000).toFixed(2)),
-      `**${peer.ratio.median.toFixed(2)}** (${targets[0].target})`,
-      both(downtime.ours, downtime.peers[0], (ms) => ms.toFixed(0)),
-      missed.size === 0 ? 'none' : [...missed].join(', '),
-    ]);
-  });
   return [
     `Medians of ${results[0].ours.samples.length} runs in turns. ${circumstances(machine, commit)}`,
     '',
-    '| case | work | peer | seconds, dwcp / peer | ratio (target) | downtime ms, dwcp / peer | targets missed |',
-    '|---|---|---|--:|--:|--:|---|',
-    ...rows,
+    "| case | work | dwcp, s | QEMU's default, s | best other peer, s | ratio (target) | downtime ms, dwcp / peer | missed |",
+    '|---|---|--:|--:|---|---|--:|---|',
+    ...results.map(summaryRow),
   ].join('\n');
+}
+
+function summaryRow({ case: title, ours, peers, targets, details: [downtime] }) {
+  const [name, work] = title.split(/: (.*)/);
+  const seconds = (side) => (side === undefined ? '' : (side.median / 1000).toFixed(2));
+  const [first] = peers;
+  const byDefault = peers.find((peer) => DEFAULT_PEER.test(peer.name));
+  const other = peers.find((peer) => peer !== byDefault);
+  const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what, first)));
+  const against = first === byDefault ? 'the default' : 'the other peer';
+  return row([
+    `\`${name}\`${ours.samples.length === 1 ? ', once' : ''}`,
+    work,
+    seconds(ours),
+    seconds(byDefault),
+    other ? `${seconds(other)} (${other.name.replace(/^QEMU,? /, '')})` : '',
+    first ? `**${first.ratio.median.toFixed(2)}** of ${against} (${targets[0].target})` : '',
+    [downtime.ours, ...downtime.peers.slice(0, 1)]
+      .map(({ median }) => median.toFixed(0))
+      .join(' / '),
+    [...missed].join(', '),
+  ]);
 }
 
 function kindOf(target, peer) {
@@ -105,15 +115,22 @@ function headlineDetails({ commit, machine, results }) {
   const halves = (result) => [result, ...result.details.filter((each) => each.details)];
   const sections = results.flatMap((result) => [
     ...halves(result).flatMap((half) => [`### ${half.case}`, '', ...figureTable(half), '']),
-    '| target | measured | limit | |',
-    '|---|--:|--:|---|',
-    ...result.targets.map(({ what, measured, target, met }) =>
-      row([what, precise(measured), precise(target), met ? 'met' : '**missed**']),
-    ),
-    '',
+    ...targetTable(result.targets),
   ]);
   const head = `${circumstances(machine, commit)} Median (least to most).`;
   return ['## Figures', '', head, '', ...sections].join('\n');
+}
+
+function targetTable(targets) {
+  if (targets.length === 0) return [];
+  return [
+    '| target | measured | limit | |',
+    '|---|--:|--:|---|',
+    ...targets.map(({ what, measured, target, met }) =>
+      row([what, precise(measured), precise(target), met ? 'met' : '**missed**']),
+    ),
+    '',
+  ];
 }
 
 function figureTable(total) {

@@ -101,7 +101,10 @@ const MATCHES: Readonly<Record<CaseName, (workload: Workload) => readonly Match[
     {
       work: `${SERVER}, a shared disk in which no page is found, 250 Mbit/s, ${settings(workload, 'on')}, first migration`,
       ours: { ...ours('shifted-server', 'on'), link: SLOW_LINK },
-      peers: [{ peer: serverZstd(workload), ratioMax: 1 }],
+      peers: [
+        { peer: serverZstd(workload), ratioMax: 1 },
+        { peer: { ...oneStream('server', 'off'), link: SLOW_LINK }, ratioMax: null },
+      ],
     },
   ],
   'real-guest': (workload) => [
@@ -155,7 +158,10 @@ function onSharedRam(workload: Workload, encryption: Encryption, ratioMax: numbe
   return {
     work: `${writer(workload)}, huge pages, loopback, ${settings(workload, encryption)}`,
     ours: ours('shared', encryption),
-    peers: [{ peer: bestMultifd(workload, encryption), ratioMax }],
+    peers: [
+      { peer: bestMultifd(workload, encryption), ratioMax },
+      { peer: oneStream('shared', 'off'), ratioMax: null },
+    ],
   };
 }
 

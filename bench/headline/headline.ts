@@ -41,7 +41,7 @@ const WHOLE = {
   encryption: 'on',
   mode: 'auto',
   peers: 'on',
-  channels: '2,4',
+  channels: '2,4,8',
 };
 const QUICK: typeof WHOLE = {
   ...WHOLE,

@@ -69,6 +69,7 @@ QemuSourceWrap::QemuSourceWrap(const Napi::CallbackInfo& info) : ObjectWrap(info
   qemu::BlockChoice choice{static_cast<uint64_t>(info[3].As<Napi::Number>().Int64Value()), {}};
   const auto first = info[4].As<Napi::Array>();
   for (uint32_t i = 0; i < first.Length(); i++) choice.first.push_back(first.Get(i).ToString());
+  choice.staging_bytes = static_cast<uint64_t>(info[5].As<Napi::Number>().Int64Value());
   notify_ =
       Napi::ThreadSafeFunction::New(info.Env(), info[0].As<Napi::Function>(), "dwcp qemu", 0, 1);
   notify_.Unref(info.Env());

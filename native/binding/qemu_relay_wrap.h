@@ -11,7 +11,8 @@
 
 namespace dwcp {
 
-// The JavaScript class QemuSource(onEvents, listenPath, controlPath, blockBytesMin, firstBlocks).
+// The JavaScript class QemuSource(onEvents, listenPath, controlPath, blockBytesMin, firstBlocks,
+// stagingBytes).
 class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
  public:
   static Napi::Function Define(Napi::Env env);

@@ -162,9 +162,9 @@ void Source::ReadQemu() {
 // destination waits for that chunk, which saves a round trip of downtime.
 void Source::EndRam() {
   const std::optional<uint64_t> last_sequence = queue_->LastSequence();
-  if (!last_sequence) return;
+  if (!last_sequence || (is_staged() && !queue_->IsAcknowledged())) return;
   ByteOutput awaited;
-  awaited.Be64(*last_sequence);
+  if (!is_staged()) awaited.Be64(*last_sequence);
   Frame(kControlRamEnded, awaited.bytes.data(), awaited.bytes.size());
   mode_ = Mode::kDevices;
   SendUnframed();
@@ -210,7 +210,8 @@ std::vector<size_t> Source::ChosenBlocks() const {
   };
   std::vector<size_t> chosen;
   for (size_t i = 0; i < blocks.size(); i++) {
-    if (blocks[i].bytes >= choice_.bytes_min || rank(i) != choice_.first.end()) chosen.push_back(i);
+    const bool is_large = is_staged() || blocks[i].bytes >= choice_.bytes_min;
+    if (is_large || rank(i) != choice_.first.end()) chosen.push_back(i);
   }
   std::stable_sort(chosen.begin(), chosen.end(),
                    [&](size_t one, size_t other) { return rank(one) < rank(other); });
@@ -233,13 +234,13 @@ void Source::Decide() {
     layout.Str8(block.name);
     layout.Be64(block.bytes);
   }
-  if (pages == 0 || pages > kLayoutPagesMax)
+  if (pages == 0 || pages > (is_staged() ? choice_.staging_bytes / kPageBytes : kLayoutPagesMax))
     return PassThrough("the VM's RAM blocks are too small or too large");
   auto queue = std::make_shared<PageQueue>(pages);
   if (queue->reader_bell().fd() < 0 || queue->sender_bell().fd() < 0)
     return PassThrough("the agent is out of file descriptors");
   mode_ = Mode::kPages;
-  FrameWritten();
+  if (!is_staged()) FrameWritten();
   Frame(kControlLayout, layout.bytes.data(), layout.bytes.size());
   {
     std::lock_guard<std::mutex> lock(queue_mutex_);
@@ -276,6 +277,8 @@ void Source::RamToken(const Token& token) {
     case TokenKind::kPage:
       return PageToken(token);
     case TokenKind::kSectionEnd:
+      if (is_staged()) unwritten_section_ = token;
+      [[fallthrough]];
     case TokenKind::kCommand:
     case TokenKind::kEndOfRecords:
       if (!unwritten_section_) writer_.OnToken(token);

@@ -13,6 +13,7 @@ export interface QemuAddon {
     controlPath: string,
     blockBytesMin: number,
     firstBlocks: readonly string[],
+    stagingBytes: number,
   ) => NativeQemuSource;
   readonly DeviceGate: new (
     onEvents: (events: readonly DeviceGateEvent[]) => void,
@@ -93,15 +94,25 @@ export interface QemuSourceOptions {
   readonly blockBytesMin: number;
   /** The blocks whose pages are numbered first, whatever their size. */
   readonly firstBlocks: readonly string[];
+  /** As `StreamOffer.stagingBytes`, or 0. */
+  readonly stagingBytes: number;
 }
 
 export function openQemuSource(
-  { listenPath, controlPath, blockBytesMin, firstBlocks }: QemuSourceOptions,
+  { listenPath, controlPath, blockBytesMin, firstBlocks, stagingBytes }: QemuSourceOptions,
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
   const onEvents = (events: readonly QemuSourceEvent[]): void => events.forEach(onEvent);
   return coded(
-    () => new addon.QemuSource(onEvents, listenPath, controlPath, blockBytesMin, firstBlocks),
+    () =>
+      new addon.QemuSource(
+        onEvents,
+        listenPath,
+        controlPath,
+        blockBytesMin,
+        firstBlocks,
+        stagingBytes,
+      ),
   );
 }
 

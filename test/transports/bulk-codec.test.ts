@@ -170,7 +170,8 @@ test('a page that the peer has under another number is copied there, unless that
   const { duplicatePages } = await world.send(1024, 512);
   // The table may lose an entry.
   assert.ok(duplicatePages > 200 && duplicatePages <= 256, `${duplicatePages} pages`);
-  assert.equal(world.refusedPages(), 0);
+  // Each of the 256 changed pages passes for unchanged with a chance of 2^-15, and is then refused.
+  assert.ok(world.refusedPages() <= 3, `${world.refusedPages()} pages were refused`);
 });
 
 test('a base that no longer stands at the receiver is refused, and the page comes whole', async () => {

@@ -66,8 +66,10 @@ bool PageSender::Send(const PageSet& pages) {
 }
 
 // The peer opens its end only when it knows the stream's RAM blocks, and its credit shows that.
+// An old peer, without a key, has opened it long before.
 void PageSender::Refill() {
-  if (failed_ || batches_.full() || !batches_.all_in_chunks() || !core_.has_credit()) return;
+  if (failed_ || batches_.full() || !batches_.all_in_chunks()) return;
+  if (digester_.keyed() && !core_.has_credit()) return;
   if (const std::optional<PageSet> pages = queue_->Take(core_.next() - 1)) AddBatch(*pages);
 }
 

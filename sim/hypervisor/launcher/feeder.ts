@@ -4,7 +4,7 @@
  */
 
 import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
-import type { Feeder, FeederOptions, Replacement } from '../../../src/ports/vmm/feeder.ts';
+import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
@@ -75,16 +75,20 @@ export class SimFeeder implements Feeder {
     this.#options.incoming.onReturn(bytes);
   }
 
-  replace(qemuPath: string): Replacement {
+  get hasBegun(): boolean {
+    const hasBegun = this.#records.length > 0;
+    this.#guests.host.world.sometimes('a destination QEMU died with its pages', hasBegun);
+    return hasBegun;
+  }
+
+  replace(qemuPath: string): void {
     this.#dropConnection();
     this.#qemu?.end.close();
     this.#qemu = null;
-    const startsOver = this.#records.length > 0;
-    this.#guests.host.world.sometimes('a destination QEMU died with its pages', startsOver);
-    if (startsOver) return 'startsOver';
+    if (this.#records.length > 0)
+      throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the stream has begun');
     this.#qemu = this.#connect(qemuPath);
     this.#pump();
-    return 'continues';
   }
 
   fedDigests(): ReturnType<Feeder['fedDigests']> {

@@ -31,6 +31,8 @@ export interface CarrierOptions extends TransferName {
   readonly profile: TransferProfile;
   /** As `MemoryDigests.blocks`. The destination's digests then cover the same blocks. */
   readonly ramBlocks?: readonly string[] | undefined;
+  /** The size of the buffer in which an old destination collects the pages. Default 0, for none. */
+  readonly stagingBytes?: number;
   readonly windowBytes?: number;
   /**
    * Called when QEMU has written its whole stream. Never called if the stream is forwarded

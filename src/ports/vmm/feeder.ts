@@ -12,18 +12,14 @@ export interface FeederOptions {
   readonly onLost: () => void;
 }
 
-/**
- * What becomes of a stream whose QEMU is replaced. If its pages went into the dead QEMU's memory,
- * the source must start over.
- */
-export type Replacement = 'continues' | 'startsOver';
-
 /** Brings QEMU's migration stream from the link to the waiting QEMU. */
 export interface Feeder {
   /** The source may send the pages separately, to be written straight into QEMU's memory. */
   readonly takesPages?: boolean;
   /** True while a replacement QEMU could still get the whole VM, be it by starting over. */
   readonly isRepeatable: boolean;
+  /** Part of the stream may be lost with QEMU, so that only a new stream can replace it. */
+  readonly hasBegun?: boolean;
   /**
    * Prepares to read the stream from a dedicated connection instead, if the source sends it that
    * way. Returns the function that takes the connection, or null if this host cannot do that.
@@ -31,8 +27,8 @@ export interface Feeder {
   allowConnection?(): ((connection: DedicatedConnection) => void) | null;
   /** Sends the destination QEMU's replies (its return path) to the source. */
   say(bytes: Uint8Array): void;
-  /** Directs the stream to a replacement QEMU. Throws if none listens, or the link is closed. */
-  replace(qemuPath: string): Replacement;
+  /** Directs the stream to a replacement QEMU. Throws if none listens, or the stream has begun. */
+  replace(qemuPath: string): void;
   /**
    * Returns a snapshot of the digests of the RAM that was fed to QEMU, which stays valid after
    * `close`. Null before QEMU has all of its RAM, and when the stream could not be parsed.

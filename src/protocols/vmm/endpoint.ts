@@ -30,6 +30,8 @@ export interface StreamOffer {
   readonly path: 'stream';
   /** The pages may be sent separately from the stream. Otherwise it must be sent unparsed. */
   readonly takesPages: boolean;
+  /** An earlier release takes pages into a buffer of this size instead. */
+  readonly stagingBytes?: number;
   /**
    * Why the destination chose QEMU's migration stream over a direct copy of the RAM. Null if it
    * runs an earlier release.
@@ -65,7 +67,7 @@ export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndp
  * which always means the slower and safe choice.
  */
 export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
-  const { memory, isEmpty, holdsPages, takesPages, reason, ticket } = endpoint;
+  const { memory, isEmpty, holdsPages, takesPages, stagingBytes, reason, ticket } = endpoint;
   const keptDisks = textsOf(endpoint['keptDisks']);
   if (memory === 'direct') {
     const offer = { isEmpty: isEmpty === true, holdsPages: holdsPages === true };
@@ -73,6 +75,7 @@ export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
   }
   const offer = {
     takesPages: takesPages === true,
+    ...(Number.isSafeInteger(stagingBytes) ? { stagingBytes: Number(stagingBytes) } : {}),
     reason: typeof reason === 'string' && isPlainText(reason) ? reason : null,
     ...(typeof ticket === 'number' && ticket === ticket >>> 0 ? { ticket } : {}),
   };

@@ -127,8 +127,9 @@ test('a QEMU that dies before the stream begins is replaced, and the next gets a
   (await first.socket).destroy();
   await until(() => events.includes('lost'), 'its death is noticed');
   const wanted = new Loader(t).push(streamOf({ ram: 8 }, [record('ram', 3, randomBytes(4096))]));
+  assert.equal(feeder.hasBegun, false);
   stream.write(wanted.bytes);
-  assert.equal(feeder.replace(second.path), 'continues');
+  feeder.replace(second.path);
   await until(() => second.loader.devices.equals(DEVICES), 'it is loaded');
   assertSameRam(second.loader, wanted);
 });
@@ -147,6 +148,6 @@ test('a QEMU that dies with its pages needs a new stream, and the old one is not
   await until(() => events.includes('lost'), 'its death is noticed');
   await send(1);
   assert.equal(first.loader.ram().get('ram')?.[PAGE_BYTES], 0, 'its process id may be reused');
-  assert.equal(feeder.isRepeatable, true);
-  assert.equal(feeder.replace(second.path), 'startsOver');
+  assert.deepEqual([feeder.isRepeatable, feeder.hasBegun], [true, true]);
+  assert.throws(() => feeder.replace(second.path), { code: 'ERR_DWCP_GUEST_FAILED' });
 });

@@ -28,6 +28,8 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
   const killDestination = (): void => {
     const [pid] = processesOf(cluster, 1);
     if (pid === undefined || killed.includes(pid) || killed.length === 2) return;
+    // A stream's new start is a new attempt, which fails if its QEMU does not start.
+    if (dataPath === 'stream' && !isConnected(pid)) return;
     killed.push(pid);
     process.kill(pid, 'SIGKILL');
   };
@@ -38,10 +40,8 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
   // destination QEMU is killed partway through.
   await a.setMaxBandwidth('b', 300_000);
   const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, onProgress);
-  // The direct path sends the device state only once, so the destination QEMU that receives it must
-  // be connected by then.
-  const isNext = (pid: number) =>
-    !killed.includes(pid) && (dataPath === 'stream' || isConnected(pid));
+  // Device state is sent only once, so the destination QEMU that receives it must be connected by then.
+  const isNext = (pid: number) => !killed.includes(pid) && isConnected(pid);
   const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
   await Promise.race([moving, until(thirdWaits, 'the third destination QEMU waits')]);
   await a.setMaxBandwidth('b', 0);

@@ -21,10 +21,7 @@ export interface Hosts {
   readonly watch: TickWatch;
 }
 
-/**
- * On the direct path, memory bypasses QEMU. With QEMU's stream, `internet` mode extracts the pages
- * and sends them separately, and `datacenter` mode forwards the stream unchanged.
- */
+/** A link in `internet` mode encodes pages, and one in `datacenter` mode sends them raw. */
 export type Mode = 'internet' | 'datacenter';
 export type DataPathName = 'direct' | 'stream';
 export const WAYS: readonly { readonly dataPath: DataPathName; readonly mode: Mode }[] = [

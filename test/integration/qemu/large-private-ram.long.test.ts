@@ -1,15 +1,30 @@
 /** A large VM with private RAM in two NUMA nodes, on an encrypted link. */
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
-import { countsOn, endlessMove, type Hosts, LOUD, PAGES, start, withHosts } from './hosts.ts';
+import {
+  countsOn,
+  endlessMove,
+  folder,
+  type Hosts,
+  LOUD,
+  PAGES,
+  start,
+  withHosts,
+} from './hosts.ts';
 
 const NODES = [0, 1].flatMap((node) => [
   ...['-object', `memory-backend-ram,id=node${node},size=512M`],
   ...['-numa', `node,nodeid=${node},memdev=node${node}`],
 ]);
+// Compressible pages, which QEMU sends after the random ones.
+const TEXT = join(folder, 'text.bin');
+writeFileSync(TEXT, Buffer.alloc(2 ** 23, 'some text'));
+const LATER = ['-device', `loader,file=${TEXT},addr=0x30000000,force-raw=on`];
 const BACKEND = LOUD.findIndex((arg) => arg.startsWith('memory-backend-memfd'));
-const LARGE = [...LOUD.slice(0, BACKEND - 1), ...LOUD.slice(BACKEND + 1), ...NODES].map((arg) =>
-  arg.replace(/^64M$/, '1G').replace(/,?memory-backend=mem0/, ''),
+const LARGE = [...LOUD.slice(0, BACKEND - 1), ...LOUD.slice(BACKEND + 1), ...NODES, ...LATER].map(
+  (arg) => arg.replace(/^64M$/, '1G').replace(/,?memory-backend=mem0/, ''),
 );
 
 async function thereAndBack(hosts: Hosts): Promise<void> {

@@ -135,12 +135,12 @@ test('a dead QEMU is replaced 16 times on kept RAM, and 3 times otherwise', () =
 });
 
 test('a QEMU that died with its pages makes the source start over, unless all was sent', () => {
-  const emptied: ArrivalInput = { type: 'reconnected', outcome: succeeded('startsOver') };
+  const emptied: ArrivalInput = { type: 'exited', isRepeatable: true, hasBegun: true };
   const load: ArrivalInput[] = [{ type: 'load' }, { type: 'revoked', outcome: OK }];
-  const give = arrival('stream', DIED, RELAUNCHED);
-  assert.deepEqual(give(emptied), ['reportReplaced', 'sendReturn']);
+  const give = arrival('stream');
+  assert.deepEqual(give(emptied, emptied), ['sendReturn']);
   assert.deepEqual(give(...load), ['revoke', 'answerLoad failed']);
-  assert.deepEqual(arrival('stream', DIED, ...load, RELAUNCHED)(emptied), ['answerLoad failed']);
+  assert.deepEqual(arrival('stream', ...load)(emptied), ['answerLoad failed']);
 });
 
 test('devices that went to a dead QEMU fail the migration at once', () => {

@@ -86,10 +86,7 @@ export class QemuIncoming implements IncomingQemu {
     });
     this.#runner = new MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>({
       machine: {
-        step: (input) =>
-          arrival.step(
-            input.type === 'exited' ? { type: 'exited', isRepeatable: this.#isRepeatable } : input,
-          ),
+        step: (input) => arrival.step(input.type === 'exited' ? this.#death('exited') : input),
       },
       process: qemu?.guest.process ?? null,
       clock,
@@ -102,7 +99,7 @@ export class QemuIncoming implements IncomingQemu {
       incoming: options,
       qemuPath: qemu?.streamPath ?? null,
       onEvent: (event) => this.#carried(event),
-      onLost: () => this.#runner.send({ type: 'droppedStream', isRepeatable: this.#isRepeatable }),
+      onLost: () => this.#runner.send(this.#death('droppedStream')),
     });
     this.endpoint = this.#transfers.endpoint;
     if (qemu !== null) this.#runner.listen();
@@ -193,6 +190,11 @@ export class QemuIncoming implements IncomingQemu {
     return this.#transfers.feeder.isRepeatable;
   }
 
+  #death(type: 'exited' | 'droppedStream'): ArrivalInput {
+    const { isRepeatable, hasBegun = false } = this.#transfers.feeder;
+    return { type, isRepeatable, hasBegun };
+  }
+
   #carried(event: ByteReceiveEvent): void {
     if (event.type === 'connected') return;
     if (event.type === 'return') this.#runner.send({ type: 'returned', bytes: event.bytes });
@@ -212,9 +214,8 @@ export class QemuIncoming implements IncomingQemu {
         return this.#relaunch();
       case 'reconnect':
         return this.#try('reconnected', () => {
-          const replacement = this.#transfers.feeder.replace(this.#qemu.streamPath);
+          this.#transfers.feeder.replace(this.#qemu.streamPath);
           this.#runner.listen(this.process);
-          return replacement;
         });
       case 'checkAlive':
         return void this.process.exitError();
@@ -272,7 +273,7 @@ export class QemuIncoming implements IncomingQemu {
     });
   }
 
-  #try(type: 'revoked' | 'settled' | 'reconnected', work: () => unknown): void {
+  #try(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
     this.#runner.send({ type, outcome: attempt(work) });
   }
 

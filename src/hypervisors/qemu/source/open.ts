@@ -19,6 +19,7 @@ import {
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
+  stagingBytesFor,
 } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart } from '../../../protocols/vmm/source/nesting.ts';
 import {
@@ -90,6 +91,7 @@ function* openMemory(
       isBaseline: options.profile === 'v1',
       copiesDisks: hasDisks(options),
       hasBitmaps: bitmapsOf(options).length > 0,
+      stagingBytes: stagingBytesFor(offer, options.digestKey),
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
     const choose = (setback: string | null): DataPath =>

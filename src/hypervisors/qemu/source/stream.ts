@@ -18,9 +18,14 @@ import {
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
+import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { isStartOver } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
-import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
+import {
+  type DataPath,
+  type StreamRoute,
+  stagingBytesFor,
+} from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../../vmm/carrier.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
@@ -154,9 +159,12 @@ export class StreamOutgoing implements OutgoingMigration {
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
     const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
-    const ramBlocks = this.#digests.blocks;
-    if (route === 'pages')
-      return vm.memory.openPageCarrier({ ...carried, ramBlocks }, options.digestKey);
+    if (route === 'pages') {
+      const { endpoint, digestKey } = options;
+      const stagingBytes = stagingBytesFor(readEndpoint(endpoint).memory, digestKey);
+      const ramBlocks = this.#digests.blocks;
+      return vm.memory.openPageCarrier({ ...carried, ramBlocks, stagingBytes }, digestKey);
+    }
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
     return passThrough({ ...carried, ...window }, later);
   }

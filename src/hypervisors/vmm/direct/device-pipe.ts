@@ -34,10 +34,9 @@ export class DevicePipe implements Feeder {
     this.#incoming.onReturn(bytes);
   }
 
-  replace(qemuPath: string): 'continues' {
+  replace(qemuPath: string): void {
     this.close();
     this.#receiver = this.#receive(qemuPath);
-    return 'continues';
   }
 
   fedDigests(): null {

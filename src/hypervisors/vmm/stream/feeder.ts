@@ -19,7 +19,7 @@ import type {
   DedicatedConnection,
   PageReceiver,
 } from '../../../ports/transport.ts';
-import type { Feeder, FeederOptions, Replacement } from '../../../ports/vmm/feeder.ts';
+import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -105,10 +105,16 @@ export class QemuFeeder implements Feeder {
     return !this.#isClosed && !this.#isUnparsed && !this.#hasRamEnded;
   }
 
-  replace(qemuPath: string): Replacement {
+  get hasBegun(): boolean {
+    return this.#control.counters().wireBytes > 0;
+  }
+
+  replace(qemuPath: string): void {
     this.#loseQemu();
-    const goesOn = giveQemu(this.#target, qemuPath, this.takesPages ? this.#pid() : null);
-    return goesOn ? 'continues' : 'startsOver';
+    if (giveQemu(this.#target, qemuPath, this.takesPages ? this.#pid() : null)) return;
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the destination QEMU died as its stream began', {
+      hint: 'Start the migration again.',
+    });
   }
 
   fedDigests(): LandedDigests | null {

@@ -40,7 +40,7 @@ export class PageCarrier implements Carrier {
   #isClosed = false;
 
   constructor(options: CarrierOptions, qemu: SourceQemu, digestKey: DigestKey) {
-    const { link, transferId, epoch, listenPath, ramBlocks = [] } = options;
+    const { link, transferId, epoch, listenPath, ramBlocks = [], stagingBytes = 0 } = options;
     this.#options = options;
     this.#qemu = qemu;
     this.#digestKey = digestKey;
@@ -54,7 +54,7 @@ export class PageCarrier implements Carrier {
     const blockBytesMin = Math.min(BLOCK_BYTES_MIN, qemu.memoryBytes);
     try {
       this.#source = openQemuSource(
-        { listenPath, controlPath, blockBytesMin, firstBlocks: ramBlocks },
+        { listenPath, controlPath, blockBytesMin, firstBlocks: ramBlocks, stagingBytes },
         (event) => this.#happened(event),
       );
     } catch (error) {
@@ -76,7 +76,9 @@ export class PageCarrier implements Carrier {
   }
 
   writeReturn(bytes: Uint8Array): void {
-    if (!this.#isClosed) this.#control.writeReturn(bytes);
+    if (this.#isClosed) return;
+    const isFramed = this.#pages !== null && this.#options.stagingBytes;
+    for (const reply of isFramed ? repliesIn(bytes) : [bytes]) this.#control.writeReturn(reply);
   }
 
   setReading(reading: boolean): void {
@@ -147,6 +149,19 @@ export class PageCarrier implements Carrier {
 
   #failed(error: DwcpError): void {
     if (!this.#isClosed) this.#options.onFailure(error);
+  }
+}
+
+/**
+ * A destination that buffers pages sends whole frames: u8 kind, be16 length, data. Kind 0 holds
+ * QEMU's replies, and the others report on the buffer.
+ */
+function* repliesIn(frames: Uint8Array): Iterable<Uint8Array> {
+  for (let rest = frames; rest.length > 0; ) {
+    const [kind, high = 0, low = 0] = rest;
+    const end = 3 + high * 256 + low;
+    if (kind === 0) yield rest.subarray(3, end);
+    rest = rest.subarray(end);
   }
 }
 

@@ -42,7 +42,7 @@ export class ArrivalState {
   earlyCont: 'sent' | 'answered' | 'repeated' = 'sent';
   earlyFailure: Failure | null = null;
   replacements = 0;
-  /** The current QEMU will get nothing from this stream, and the source was asked for another. */
+  /** QEMU died with its pages, and the source was asked for a new stream. */
   awaitsStartOver = false;
   /** Requests to end the migration that wait for a replacement QEMU to finish starting. */
   readonly endings: Set<Ending> = new Set();

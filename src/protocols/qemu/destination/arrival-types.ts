@@ -71,7 +71,12 @@ export type ArrivalInput =
    * `droppedStream`: the socket that delivers the migration stream to QEMU closed, but QEMU may
    * still be alive.
    */
-  | { readonly type: 'exited' | 'droppedStream'; readonly isRepeatable: boolean }
+  | {
+      readonly type: 'exited' | 'droppedStream';
+      readonly isRepeatable: boolean;
+      /** Part of QEMU's stream was lost with it. Default false. */
+      readonly hasBegun?: boolean;
+    }
   | {
       readonly type: 'relaunched';
       readonly outcome: Outcome<unknown>;
@@ -87,7 +92,7 @@ export type ArrivalEffect =
   | { readonly type: 'relaunch' }
   /**
    * Directs the migration stream to the replacement QEMU, and subscribes to its events. Answered by
-   * `reconnected`, whose value is a `Replacement`.
+   * `reconnected`.
    */
   | { readonly type: 'reconnect' }
   /** Records that the migration is over and the VM belongs to this host. Answered by `settled`. */

@@ -17,7 +17,7 @@ import type {
   Failure,
 } from './arrival-types.ts';
 import { brokeEarly, lastChancePassed, repeatIfCompleted } from './postcopy.ts';
-import { mayReplace, reconnected, relaunched, replace } from './replacement.ts';
+import { askToStartOver, mayReplace, reconnected, relaunched, replace } from './replacement.ts';
 import { askAgain, contAnswered, resume, sawResume, settled } from './resume.ts';
 
 export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
@@ -65,7 +65,7 @@ function take(state: ArrivalState, input: ArrivalInput): void {
       return happened(state, input.event);
     case 'exited':
     case 'droppedStream':
-      return died(state, input.type === 'exited', input.isRepeatable);
+      return died(state, input);
     case 'timer':
       return input.tag === 'cont' ? askAgain(state) : lastChancePassed(state);
     case 'answer':
@@ -141,10 +141,13 @@ function noteProgress(state: ArrivalState): void {
   if (state.phase.is('postcopy')) state.close();
 }
 
-function died(state: ArrivalState, hasExited: boolean, isRepeatable: boolean): void {
+function died(
+  state: ArrivalState,
+  { type, isRepeatable, hasBegun }: ArrivalInput & { readonly type: 'exited' | 'droppedStream' },
+): void {
   if (state.phase.is('replacing', 'killing', 'failed')) return;
-  if (mayReplace(state, isRepeatable)) return replace(state);
-  if (hasExited && !state.phase.is('postcopy')) state.giveUp(state.earlyFailure ?? GONE);
+  if (mayReplace(state, isRepeatable)) return hasBegun ? askToStartOver(state) : replace(state);
+  if (type === 'exited' && !state.phase.is('postcopy')) state.giveUp(state.earlyFailure ?? GONE);
   else fail(state, GONE);
 }
 

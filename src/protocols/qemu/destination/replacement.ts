@@ -8,12 +8,8 @@ import { type ArrivalState, GONE } from './arrival-state.ts';
 import type { Failure } from './arrival-types.ts';
 import { resume } from './resume.ts';
 
-/**
- * How often a crashed destination QEMU is replaced. The limit is low if each new QEMU must load all
- * memory again (`fed`), and higher if it reuses the RAM and costs only a process start
- * (`onKeptRam`).
- */
-const REPLACEMENTS_MAX = { fed: 3, onKeptRam: 16 };
+/** How often a crashed destination QEMU is replaced. RAM that it leaves behind is worth more tries. */
+const REPLACEMENTS_MAX = { onNewRam: 3, onKeptRam: 16 };
 
 /**
  * Whether a dead QEMU can be replaced. Device state is sent only once, so none of it may have gone
@@ -33,8 +29,16 @@ export function replace(state: ArrivalState): void {
   relaunch(state, GONE);
 }
 
+/** The source's new start brings a new QEMU, so none is started here. */
+export function askToStartOver(state: ArrivalState): void {
+  // A source that has sent everything has paused the VM, and no longer starts over.
+  if (state.load !== 'unasked') return state.giveUp(GONE);
+  if (!state.awaitsStartOver) state.emit({ type: 'sendReturn', bytes: START_OVER });
+  state.awaitsStartOver = true;
+}
+
 function relaunch(state: ArrivalState, lastFailure: Failure): void {
-  const most = REPLACEMENTS_MAX[state.options.keepsPages ? 'onKeptRam' : 'fed'];
+  const most = REPLACEMENTS_MAX[state.options.keepsPages ? 'onKeptRam' : 'onNewRam'];
   if (state.replacements === most) return state.giveUp(lastFailure);
   state.replacements += 1;
   state.emit({ type: 'relaunch' });
@@ -55,13 +59,9 @@ export function relaunched(
 
 export function reconnected(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) return tryAgain(state, outcome.error);
-  state.awaitsStartOver = outcome.value === 'startsOver';
-  // A source that has sent everything has paused the VM, and no longer starts over.
-  if (state.awaitsStartOver && state.load !== 'unasked') return state.giveUp(GONE);
   const isFirst = state.phase.is('starting');
   state.phase.enter('receiving');
   state.emit(isFirst ? { type: 'reportStarted' } : { type: 'reportReplaced', failure: GONE });
-  if (state.awaitsStartOver) state.emit({ type: 'sendReturn', bytes: START_OVER });
   if (state.isResumeAsked) resume(state);
 }
 

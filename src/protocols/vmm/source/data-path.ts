@@ -1,5 +1,6 @@
 /** The source's choice of the data path for a VM's memory. */
 import type { MemoryPath } from '../../../ports/hypervisor.ts';
+import type { DigestKey } from '../../../ports/memory.ts';
 import type { QemuEndpoint } from '../endpoint.ts';
 import { type LinkState, needsEngine } from './dedicated.ts';
 
@@ -33,6 +34,8 @@ export interface PreparedFacts extends LinkState {
   readonly hasBitmaps?: boolean;
   /** Why an earlier attempt of this migration failed, as a clause for the result. */
   readonly setback: string | null;
+  /** See {@link stagingBytesFor}. Default 0. */
+  readonly stagingBytes?: number;
   /** QEMU lets dwcp decide when the VM pauses for switchover. See {@link awaitsSwitchover}. */
   readonly awaitsSwitchover: boolean;
 }
@@ -70,6 +73,14 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
   return prepared === null ? DIRECT : stream(prepared.offer.reason ?? NOT_OFFERED);
 }
 
+/**
+ * The size of the destination's buffer if pages must go there, and otherwise 0. Releases up to
+ * 35eca741, which have no digest key, can verify only pages that arrive in that buffer.
+ */
+export function stagingBytesFor(offer: QemuEndpoint['memory'], digestKey: DigestKey): number {
+  return offer.path === 'stream' && digestKey === null ? (offer.stagingBytes ?? 0) : 0;
+}
+
 function viaStream(reason: string, route: StreamRoute): DataPath {
   return { memory: { dataPath: 'stream', reason }, route };
 }
@@ -77,7 +88,7 @@ function viaStream(reason: string, route: StreamRoute): DataPath {
 /** Chooses what carries QEMU's stream. On an unencrypted link, the reason says so too. */
 function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFacts): DataPath {
   const { offer, setback, isPlainTcp } = prepared;
-  const takesPages = offer.path === 'stream' && offer.takesPages;
+  const takesPages = offer.path === 'stream' && (offer.takesPages || !!prepared.stagingBytes);
   const throughEngine = (why: string): DataPath => {
     if (facts.mayPostcopy) return viaStream(why, 'whole');
     return takesPages ? viaStream(why, 'pages') : viaStream(`${why}; ${NO_PAGES}`, 'whole');
