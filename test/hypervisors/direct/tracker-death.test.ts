@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { test } from 'node:test';
 import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { descriptorLinks } from '../../../src/hypervisors/vmm/find-process.ts';
+import { until } from '../../util/until.ts';
 import { startRamHolder } from './ram-holder.ts';
 
 const KILLS = 4;
@@ -27,6 +28,19 @@ function statusOf(pid: number, field: string): string {
   return new RegExp(`^${field}:\\s+(\\S+)`, 'm').exec(status)?.[1] ?? '';
 }
 
+function hasTracers(target: number): boolean {
+  return readdirSync('/proc').some((pid) => {
+    try {
+      if (!readlinkSync(`/proc/${pid}/exe`).endsWith('/dwcp-inject')) return false;
+      // A program that is starting or ending has no arguments.
+      const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8');
+      return args === '' || args.endsWith(`\0${target}\0`);
+    } catch {
+      return false;
+    }
+  });
+}
+
 for (const victim of ['process', 'process group']) {
   test(`SIGKILL of the agent's ${victim} during an injected call harms nobody`, async (t) => {
     const holder = await startRamHolder(t, 1, 1);
@@ -43,10 +57,11 @@ for (const victim of ['process', 'process group']) {
       // The signal mask is changed exactly while system calls are being injected.
       spinUntil('an injected call', () => statusOf(pid, 'SigBlk') !== mask);
       process.kill(victim === 'process' ? agent.pid : -agent.pid, 'SIGKILL');
-      // The agent may have started the next tracer, which has yet to attach. Each tracer inherits
-      // the pipe, so it closes when the last has ended.
+      // The agent may have started the next tracer, which has yet to attach. Until it has loaded its
+      // program, it holds the agent's pipe open.
       agent.stdout.resume();
       await once(agent, 'close');
+      await until(() => !hasTracers(pid), 'every tracer has ended');
       assert.equal(statusOf(pid, 'TracerPid'), '0');
       await holder.do('write', 0, 1);
       assert.equal(statusOf(pid, 'SigBlk'), mask);
