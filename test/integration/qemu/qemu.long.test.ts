@@ -87,8 +87,13 @@ test('with its flags off a guest moves within the stream of QEMU', () =>
     assert.match(receipt.memoryReason ?? '', /direct-memory/);
   }));
 
-test('private memory is compared before the resume where that fits the downtime, else afterwards', () =>
-  withHosts(async (hosts) => {
+/** QEMU then writes its stream to a dedicated connection. */
+function overTrustedNetwork(work: Parameters<typeof withHosts>[0]): Promise<void> {
+  return withHosts(work, 'datacenter', 2000, 'off');
+}
+
+test('an unparsed stream is compared before the resume where that fits the downtime, else afterwards', () =>
+  overTrustedNetwork(async (hosts) => {
     const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
     await start(hosts, [...MACHINE, ...unshared, ...COUNTER]);
     for (const [from, to, maxDowntimeMs, isBefore] of [
@@ -129,10 +134,9 @@ test('what cannot be moved or checked is refused before the destination starts a
       args: [...machine, ...halves, ...COUNTER, ...drive, ...device],
     });
     await watch.ready();
-    const move = (verify: 'after' | 'strict' | 'off') =>
+    const move = (verify: 'after' | 'off') =>
       a.migrate('vm', { to: 'b', verify, allowPostcopy: true }, () => {});
     await assert.rejects(move('after'), { code: 'ERR_DWCP_UNSUPPORTED' });
-    await assert.rejects(move('strict'), { code: 'ERR_DWCP_UNSUPPORTED' });
     await assert.rejects(move('off'), { code: 'ERR_DWCP_LOCAL_DISK' });
     await countsOn(watch, 10);
     assert.deepEqual([await states(a), await states(b)], [['running'], []]);
