@@ -130,7 +130,7 @@ export interface LocalLibvirt {
   undefine(name: string, done: Completion<void>): void;
   setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
   /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
-  readonly declareShared?: ((name: string, sharedDisks: readonly string[]) => void) | undefined;
+  readonly declareShared?: ((id: DomainId, sharedDisks: readonly string[]) => void) | undefined;
   /** Ends what an earlier agent left of an incoming domain, if its record has become readable. */
   reviewOrphans(): void;
   /** Why this host would not start a domain from the log's definition, or null. */

@@ -28,6 +28,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     isSaved: () => false,
     wasActive: (name) => host.findQemu(name) !== null,
     activeDomains: (_paths, done) => guests.answer(done, () => succeeded(activeDomains(machine))),
+    declareShared: (id, sharedDisks) => hypervisor.declareShared(id, sharedDisks),
     reviewOrphans: () => hypervisor.reviewOrphans(),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     findQemu: host.findQemu,

@@ -63,7 +63,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
       ...realVmPorts(accepted),
       domains: realLocalLibvirt(accepted, {
         ...domainHost,
-        declareShared: (name, sharedDisks) => libvirt.declareShared(name, sharedDisks),
+        declareShared: (id, sharedDisks) => libvirt.declareShared(id, sharedDisks),
         reviewOrphans: () => libvirt.reviewOrphans(),
         attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
       }),

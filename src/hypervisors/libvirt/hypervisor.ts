@@ -51,9 +51,14 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   /** Replaces the shared disks of an attached domain. Throws when the disk is full. */
-  declareShared(name: string, sharedDisks: readonly string[]): void {
-    const note = this.#host.notes.read(name);
-    if (note !== null) changeNote(this.#host, note, { sharedDisks });
+  declareShared(id: DomainId, sharedDisks: readonly string[]): void {
+    const host = this.#host;
+    const note = host.notes.read(id.name);
+    if (String(note?.sharedDisks ?? []) === String(sharedDisks)) return;
+    // The operator may have deleted a damaged note, which the agent has yet to replace.
+    const isDeleted = (): boolean =>
+      !host.notes.problemWith(id.name) && host.findQemu(id.name, id.uuid) !== null;
+    if (note !== null || isDeleted()) changeNote(host, note ?? id, { sharedDisks });
   }
 
   /** Asks libvirtd nothing, because it may be down, or waiting for a frozen QEMU. */

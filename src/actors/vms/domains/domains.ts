@@ -196,10 +196,11 @@ export class HostDomains {
       unconfirmed,
       ...(autostart && { autostart }),
     };
-    const isRedeclared = String(this.known.get(vm)?.spec.sharedDisks) !== String(spec.sharedDisks);
+    const isKnown = this.known.get(vm) !== null;
     definitions.put(vm, definition, (put) => {
-      if (!put.ok || !isRedeclared) return done(put);
-      done(attempt(() => ports.domains?.declareShared?.(vm, spec.sharedDisks)));
+      if (!put.ok || !isKnown) return done(put);
+      const id = { name: vm, uuid: spec.uuid };
+      done(attempt(() => ports.domains?.declareShared?.(id, spec.sharedDisks)));
     });
   }
 
