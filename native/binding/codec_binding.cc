@@ -51,7 +51,7 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
   }
   Napi::Value Next(const Napi::CallbackInfo& info) {
     if (info[0].IsBoolean()) chooser_.Steer(info[0].ToBoolean());
-    const CodecTrial trial = chooser_.Next();
+    const CodecTrial trial = info[1].IsNumber() ? chooser_.Next(Wide(info[1])) : chooser_.Next();
     Napi::Object out = ChoiceObject(info.Env(), trial.choice);
     const bool has_rival = trial.rival.codec != Codec::kNone;
     out.Set("rival", has_rival ? ChoiceObject(info.Env(), trial.rival) : info.Env().Null());

@@ -158,11 +158,20 @@ size_t CodecChooser::LeaningStep() const {
   return static_cast<size_t>(std::clamp<double>(step, kLz4Step, kCodecLadder.size() - 1));
 }
 
+// A thorough codec saves a few percent of a chunk's time on the wire. That is lost many times over
+// if the wire runs dry meanwhile, as it would at the start of every round.
+size_t CodecChooser::StepInTime(size_t step, uint64_t backlog_bytes) const {
+  if (wire_rate_ < kLeisurelyBelow) return step;
+  const double backlog_sec = static_cast<double>(backlog_bytes) / wire_rate_;
+  while (step > kZstdStep && kUsualBytes / (Of(step).rate * Share()) > backlog_sec) step--;
+  return step;
+}
+
 bool CodecChooser::has_time() const { return is_link_full_ && wire_rate_ < kLeisurelyBelow; }
 
-CodecTrial CodecChooser::Next() {
+CodecTrial CodecChooser::Next(uint64_t backlog_bytes) {
   if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  const size_t best = LeaningStep();
+  const size_t best = StepInTime(LeaningStep(), backlog_bytes);
   const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};

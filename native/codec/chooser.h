@@ -25,8 +25,9 @@ class CodecChooser {
   void SetPolicy(const CodecPolicy& policy);
   const CodecPolicy& policy() const { return policy_; }
   // Returns the codec for the next chunk. Occasionally it also names a second codec (the "rival"),
-  // which the caller runs on the same bytes for comparison.
-  CodecTrial Next();
+  // which the caller runs on the same bytes for comparison. `backlog_bytes` are encoded, and not
+  // acknowledged yet.
+  CodecTrial Next(uint64_t backlog_bytes = UINT64_MAX);
   // Says, for a chunk, whether the encoders had to wait for the link or the link has to wait for
   // them. Next leans to stronger or cheaper codecs than Best, until neither waits.
   void Steer(bool is_link_full);
@@ -61,6 +62,7 @@ class CodecChooser {
   Estimate Of(size_t step) const;
   size_t BestStep() const;
   size_t LeaningStep() const;
+  size_t StepInTime(size_t step, uint64_t backlog_bytes) const;
   // Predicts what codec `to` would have saved and cost on the data for which `sum` was measured
   // with codec `from`. Both are indices into kCodecLadder.
   Sum Converted(Sum sum, size_t from, size_t to) const;

@@ -28,8 +28,12 @@ export interface CodecChooser {
   /**
    * The codec for the next chunk. If `rival` is set, the caller should also try it on the same
    * bytes for comparison. `isLinkFull` says whether the encoders or the link had to wait, if either.
+   * `backlogBytes` are encoded and not acknowledged yet.
    */
-  next(isLinkFull?: boolean): CodecChoice & { readonly rival: CodecChoice | null };
+  next(
+    isLinkFull?: boolean,
+    backlogBytes?: number,
+  ): CodecChoice & { readonly rival: CodecChoice | null };
   best(): CodecChoice;
   encoded(rawBytes: number, tookUs: number, run: CodecRun, rival: CodecRun | null): void;
   acknowledged(bytes: number, tookUs: number, isStarved: boolean): void;

@@ -123,6 +123,13 @@ test('the codec gets cheaper while the link waits, and stronger while it is full
   assert.equal(after(fast, 1000, true), 'zstd:2');
 });
 
+test('a thorough codec is used only while the wire has enough to carry meanwhile', () => {
+  const levelsAt = (wireBytesPerSec: number): number[] =>
+    [0, 300e3, 4e6].map((bytes) => chooserAt(wireBytesPerSec, 2).next(undefined, bytes).level);
+  assert.deepEqual(levelsAt(25e6), [1, 3, 6]);
+  assert.deepEqual(levelsAt(1e6), [12, 12, 12], 'on a slow wire, every byte counts for more');
+});
+
 test('a full queue asks for no stronger codec while the wire is far below its known rate', () => {
   const levelAt = (bytesPerSec: number): number => {
     const chooser = new CodecChooser(2);

@@ -255,6 +255,12 @@ bool PageSender::MayEncode() {
   return has_room;
 }
 
+uint64_t PageSender::backlog_bytes() const {
+  const uint64_t reserved_bytes = encoding_ * (kChunkFrameOverhead + link_->chunk_bytes());
+  const uint64_t bytes = core_.outstanding_bytes();
+  return bytes - std::min(bytes, reserved_bytes + waiting_bytes());
+}
+
 void PageSender::EncodeAhead(PageEncoder* encoder) {
   sent_.reset();
   CodecChooser& chooser = this->chooser();
@@ -273,7 +279,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   // Encoders that are faster than the link would have filled their queue by now.
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max()) chooser.Steer(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
-  const CodecTrial trial = chooser.Next();
+  const CodecTrial trial = chooser.Next(backlog_bytes());
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();

@@ -190,6 +190,8 @@ class PageSender final : public Sender {
   // Whether to delay sending until the peer has listed the pages that its cache holds, so that
   // those pages can be sent as hashes.
   bool AwaitsContent();
+  // The encoded bytes that the wire has yet to deliver.
+  uint64_t backlog_bytes() const;
 
   std::shared_ptr<Region> region_;
   PageQueue* const queue_;  // the region's; null if the caller sends the batches
