@@ -14,7 +14,7 @@ import { readDiskTerms } from '../../vmm/disk-terms.ts';
 import { lostFilesIn } from '../../vmm/disks/contents/lost-files.ts';
 import { folderOf } from '../../vmm/find-process.ts';
 import { readDrives } from '../../vmm/inventory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { findNumaBlocks } from '../../vmm/stream/numa-blocks.ts';
 import { isChrooted } from '../confinement/confinement.ts';
 import { checkTaps } from '../network/changes.ts';
@@ -22,7 +22,7 @@ import { checkJobs, checkNames } from '../preflight.ts';
 import { checkDisks } from './disks.ts';
 
 export interface CheckedSource {
-  readonly qmp: Qmp;
+  readonly qmp: QmpAsker;
   readonly reference: GuestReference;
   readonly runDirectory: string;
   readonly memoryBytes: number;
@@ -43,10 +43,13 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   const { qmp, runDirectory } = vm;
   const { name, pid } = vm.reference;
   const launch = JSON.parse(launchJson) as GuestDescription['launch'];
-  checkMigratable(name, migrationInfo(await qmp.ask('query-migrate')));
+  const [migration, drives] = await Promise.all([
+    qmp.ask('query-migrate'),
+    readDrives(qmp, folderOf(pid)),
+  ]);
+  checkMigratable(name, migrationInfo(migration));
   checkContainer(name, pid, runDirectory);
   if (verify !== 'off' && !vm.isDirect) await checkComparable(vm, options);
-  const drives = await readDrives(qmp, folderOf(pid));
   const { copied, shared } = readDiskTerms({ disks, launch });
   const settled = [...copied, ...shared].map(({ file }) => file);
   checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid, lostFilesIn(launch));

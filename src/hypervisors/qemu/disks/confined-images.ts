@@ -19,7 +19,7 @@ import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
 import { type Account, deniedTo, idsOf, nameOf } from '../../vmm/host/account.ts';
 import { readDrives } from '../../vmm/inventory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { isChrooted, isShutOut } from '../confinement/confinement.ts';
 import { makeSearchable } from '../host-files/directories.ts';
 import { driveSettings } from '../launch/drive-names.ts';
@@ -49,7 +49,7 @@ export function openedOnce(args: readonly string[], images: readonly string[]): 
 }
 
 /** Refuses a source that would fail at its switchover, after all memory has been copied. */
-export async function checkReopening(vm: string, pid: number, qmp: Qmp): Promise<void> {
+export async function checkReopening(vm: string, pid: number, qmp: QmpAsker): Promise<void> {
   const ids = idsOf(pid);
   if (ids === null || !isShutOut(pid) || process.geteuid?.() !== 0) return;
   const safe = readCommandLine(commandLine(pid).slice(1)).flatMap((option) => {

@@ -19,16 +19,15 @@ import { permissionsOf } from '../host-files/directories.ts';
 import { pidFileOf } from '../host-files/pid-file.ts';
 import { portableArguments } from '../launch-arguments.ts';
 import { monitorPaths } from '../monitors.ts';
-import { tapLinkOf } from '../network/attachment.ts';
+import type { Attachment } from '../network/attachment.ts';
 import { readAttachments } from '../network/read-attachments.ts';
-import { remarkOnTaps } from '../network/source-remarks.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
 import { readNetworks, tapsInOrder } from './networks.ts';
 
 /**
- * The VM's configuration as sent to the destination. The caller adds the CPU and the lists of
- * copied and shared disks.
+ * The VM's configuration as sent to the destination. The caller adds the CPU, the taps and the
+ * lists of copied and shared disks.
  */
 export interface LaunchTerms extends Readonly<Record<string, unknown>> {
   readonly args: readonly string[];
@@ -50,8 +49,6 @@ export async function describeLaunch(
     readRamBlocks(qmp),
   ]);
   const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid, remarks });
-  const attachments = await readAttachments(tapsInOrder(networks, argv), pid);
-  remarkOnTaps(attachments, remarks);
   const confinement = await confinementOf(pid);
   expectConfinement(confinement, remarks);
   const pidFile = pidFileOf(pid) ?? placedPidFile;
@@ -67,9 +64,16 @@ export async function describeLaunch(
     confinement,
     pidFile,
     permissions: permissionsOf(files.flatMap((file) => (file ? resolve(folder, file) : []))),
-    attachments,
-    taps: attachments.map(tapLinkOf),
     ramBlocks,
     awaitsStart: true,
   };
+}
+
+export async function describeTaps(
+  qmp: QmpAsker,
+  pid: number,
+  { args }: QemuRecord,
+): Promise<readonly Attachment[]> {
+  const argv = withConfigFiles(args, folderOf(pid));
+  return readAttachments(tapsInOrder(await readNetworks(qmp), argv), pid);
 }

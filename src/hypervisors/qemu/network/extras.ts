@@ -1,6 +1,6 @@
 /** Finds the state on a tap that dwcp cannot recreate on another host. */
 import { textOf } from '../../vmm/find-process.ts';
-import { detailOf, kindOf, type Link, named, query, run } from '../../vmm/host/iproute.ts';
+import { detailOf, kindOf, type Link, named, outputOf, query } from '../../vmm/host/iproute.ts';
 import {
   EXTRAS_MAX,
   type Extra,
@@ -135,6 +135,6 @@ export function interfacesIn(rules: string): readonly string[] {
 }
 
 /** Empty on a host that lacks the program, or the kernel's part of it. */
-function outputIfAny(argv: readonly string[]): Promise<string> {
-  return run({ argv }).catch(() => '');
+async function outputIfAny(argv: readonly string[]): Promise<string> {
+  return (await outputOf(argv)) ?? '';
 }

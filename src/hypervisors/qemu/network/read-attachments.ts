@@ -54,12 +54,12 @@ export async function readAttachments(
   }
   const links = await readLinks();
   const found = interfacesOf(backends, openInterfaces(pid), links);
-  const attachments: Attachment[] = [];
-  for (const backend of backends) {
-    const link = found.get(backend);
-    attachments.push(link === undefined ? unfound(backend) : await read(backend, link, links));
-  }
-  return attachments;
+  return Promise.all(
+    backends.map((backend) => {
+      const link = found.get(backend);
+      return link === undefined ? unfound(backend) : read(backend, link, links);
+    }),
+  );
 }
 
 /**

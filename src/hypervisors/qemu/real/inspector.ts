@@ -30,15 +30,18 @@ import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../vmm/disks/images/files.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
 import { drivesIn, placed, readDevices, readDrives } from '../../vmm/inventory.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
 import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
 import { checkSource } from '../checks/source.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
 import { cpuNeeds } from '../cpu/host-cpu.ts';
 import { checkReopening } from '../disks/confined-images.ts';
 import { refuseShareable } from '../disks/shareable.ts';
-import { describeLaunch, type LaunchTerms } from '../launch/launch-terms.ts';
+import { describeLaunch, describeTaps, type LaunchTerms } from '../launch/launch-terms.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
+import { tapLinkOf } from '../network/attachment.ts';
 import { glanceAtTaps } from '../network/changes.ts';
+import { remarkOnTaps } from '../network/source-remarks.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { RunRecords } from '../run-directory.ts';
@@ -91,45 +94,52 @@ export class RealInspector implements QemuInspector {
     this.#examine(async () => {
       const qmp = snapshotOf(await this.#process.qmp());
       const remarks = new RemarkList();
-      const { reference, runDirectory } = this.#process;
-      const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
-      const [launch, cpu] = await Promise.all([
-        describeLaunch(qmp, this.#pid, this.#recordNow(), remarks),
-        this.cpu(),
+      const record = this.#recordNow();
+      // The first waits mostly for QEMU and for files, and the second for other programs.
+      const [{ launch, disks }, attachments] = await Promise.all([
+        this.#describe(qmp, record, wishes, remarks),
+        describeTaps(qmp, this.#pid, record),
       ]);
-      const lost = findLost(launch.vm.drives, this.#pid, folderOf(this.#pid));
-      const disks = await this.#findDisks(launch, lost, wishes);
-      const { vm, sharedDisks } = launch;
-      await refuseShareable(qmp, vm.drives, disks.copied);
-      const source = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
-      const [runTime, files] = await Promise.all([
-        describeRunTime(runningVm(qmp, this.#pid, remarks), launch, disks.copied),
-        describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks),
-      ]);
-      // Only an older destination reads this. It stalls on hanging storage, so it is no default.
-      const namesByKeptDisks = wishes.disks === 'auto';
-      const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
-      return {
-        launch: {
-          ...launch,
-          args,
-          tpm,
-          cpu,
-          disks,
-          namesByKeptDisks,
-          ...files,
-          ...runTime,
-          ...remarks.forLaunch,
-        },
-        disks: disks.copied.map(toldDisk),
-      };
+      remarkOnTaps(attachments, remarks);
+      const taps = attachments.map(tapLinkOf);
+      return { launch: { ...launch, attachments, taps, ...remarks.forLaunch }, disks };
     }, done);
+  }
+
+  async #describe(
+    qmp: QmpAsker,
+    record: QemuRecord,
+    wishes: MigrationRequestOptions,
+    remarks: RemarkList,
+  ): Promise<DescribedLaunch> {
+    const { reference, runDirectory } = this.#process;
+    const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
+    const [launch, cpu] = await Promise.all([
+      describeLaunch(qmp, this.#pid, record, remarks),
+      this.cpu(),
+    ]);
+    const lost = findLost(launch.vm.drives, this.#pid, folderOf(this.#pid));
+    const disks = await this.#findDisks(launch, lost, wishes);
+    const { vm, sharedDisks } = launch;
+    await refuseShareable(qmp, vm.drives, disks.copied);
+    const source = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
+    const [runTime, files] = await Promise.all([
+      describeRunTime(runningVm(qmp, this.#pid, remarks), launch, disks.copied),
+      describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks),
+    ]);
+    // Only an older destination reads this. It stalls on hanging storage, so it is no default.
+    const namesByKeptDisks = wishes.disks === 'auto';
+    const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
+    return {
+      launch: { ...launch, args, tpm, cpu, disks, namesByKeptDisks, ...files, ...runTime },
+      disks: disks.copied.map(toldDisk),
+    };
   }
 
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void {
     this.#examine(async () => {
       const { reference, runDirectory } = this.#process;
-      const qmp = await this.#process.qmp();
+      const qmp = snapshotOf(await this.#process.qmp());
       const { memoryBytes, sharedDisks: declared } = this.#recordNow();
       const sharedDisks = declared.map((disk) => placed(disk, folderOf(this.#pid)));
       const vm = { qmp, reference, runDirectory, memoryBytes, sharedDisks, isDirect };

@@ -1,6 +1,7 @@
 /** Reads and changes network interfaces through iproute2, which speaks netlink and prints JSON. */
 import { execFile } from 'node:child_process';
 import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 
 /** One interface, as `ip -j -d link` prints it. */
 export interface Link {
@@ -50,6 +51,15 @@ const TIMEOUT_MS = 30_000;
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
 const COMPLAINT_MAX = 500;
 
+interface Batch {
+  readonly lines: Set<string>;
+  /** Null if the shell failed. */
+  readonly outputs: Promise<ReadonlyMap<string, string> | null>;
+}
+
+/** The batch that has not started yet. */
+let batch: Batch | null = null;
+
 /** Resolves with the command's output. Rejects with an `Error` that says what it complained of. */
 export function run({ argv, env }: Command): Promise<string> {
   const [program = '', ...args] = argv;
@@ -82,8 +92,45 @@ export function iproute(...argv: readonly string[]): Promise<string> {
   });
 }
 
+/**
+ * Runs a command that changes nothing. Null if it fails. Commands that are asked for together share
+ * one shell, because each process that the agent starts blocks it for several milliseconds.
+ */
+export async function outputOf(argv: readonly string[]): Promise<string | null> {
+  const line = argv.map(shellQuote).join(' ');
+  const { lines, outputs } = currentBatch();
+  lines.add(line);
+  const shared = await outputs;
+  // One command that hangs must not make the others count as failed.
+  return shared === null ? run({ argv }).catch(() => null) : (shared.get(line) ?? null);
+}
+
+function currentBatch(): Batch {
+  const lines = new Set<string>();
+  batch ??= {
+    lines,
+    outputs: Promise.resolve().then(() => {
+      batch = null;
+      return runInShell([...lines]).catch(() => null);
+    }),
+  };
+  return batch;
+}
+
+/** The outputs of the commands that succeeded. */
+async function runInShell(lines: readonly string[]): Promise<ReadonlyMap<string, string>> {
+  const script = lines.map((line) => `${line}; printf '\\0%s\\0' $?`).join('\n');
+  const fields = (await run({ argv: ['/bin/sh', '-c', script] })).split('\0');
+  return new Map(
+    lines.flatMap((line, at) => (fields[2 * at + 1] === '0' ? [[line, fields[2 * at] ?? '']] : [])),
+  );
+}
+
 export async function query<T>(program: string, ...args: readonly string[]): Promise<readonly T[]> {
-  return JSON.parse((await iproute(program, '-j', ...args)).trim() || '[]') as readonly T[];
+  const argv = [program, '-j', ...args];
+  // A command that failed runs again by itself, to learn its complaint.
+  const text = (await outputOf(argv)) ?? (await iproute(...argv));
+  return JSON.parse(text.trim() || '[]') as readonly T[];
 }
 
 export function readLinks(): Promise<readonly Link[]> {
