@@ -110,18 +110,17 @@ export class NodeDisk implements Disk {
   rename(from: string, to: string, done: Completion<void>): void {
     assertName(from);
     this.#ask<void>(to, done, (answer) => {
-      this.#makeFolder(to, (error) => {
+      const move = (then: Answer<void>): void =>
+        fs.rename(this.#path(from), this.#path(to), then as fs.NoParamCallback);
+      this.#inFolder(to, move, (error) => {
         if (error !== null) return answer(error);
-        fs.rename(this.#path(from), this.#path(to), (failure) => {
-          if (failure) return answer(failure);
-          this.#changed.add(dirname(from)).add(dirname(to));
-          const fd = this.#files.get(from);
-          this.#files.delete(from);
-          this.#forget(from, () => {
-            this.#forget(to, () => {
-              if (fd !== undefined) this.#files.set(to, fd);
-              answer(null);
-            });
+        this.#changed.add(dirname(from)).add(dirname(to));
+        const fd = this.#files.get(from);
+        this.#files.delete(from);
+        this.#forget(from, () => {
+          this.#forget(to, () => {
+            if (fd !== undefined) this.#files.set(to, fd);
+            answer(null);
           });
         });
       });
@@ -243,10 +242,11 @@ export class NodeDisk implements Disk {
   #toWrite(name: string, answer: Answer<number>): void {
     this.#withFile(name, fs.constants.O_RDWR, (missing, found) => {
       if (missing === null || codeOf(missing) !== 'ENOENT') return answer(missing, found);
-      this.#makeFolder(name, (error) => {
-        if (error !== null) return answer(error, -1);
-        this.#changed.add(dirname(name));
-        this.#withFile(name, fs.constants.O_RDWR | fs.constants.O_CREAT, answer);
+      const create = (then: Answer<number>): void =>
+        this.#withFile(name, fs.constants.O_RDWR | fs.constants.O_CREAT, then);
+      this.#inFolder(name, create, (error, fd) => {
+        if (error === null) this.#changed.add(dirname(name));
+        answer(error, fd);
       });
     });
   }
@@ -286,12 +286,16 @@ export class NodeDisk implements Disk {
     fs.close(fd, () => this.#forget(name, then));
   }
 
-  #makeFolder(name: string, answer: (error: Error | null) => void): void {
+  /** Runs `work`, and again if the directory of `name` had to be made first. */
+  #inFolder<T>(name: string, work: (answer: Answer<T>) => void, answer: Answer<T>): void {
     const folder = dirname(name);
-    fs.mkdir(join(this.#root, folder), { recursive: true, mode: 0o700 }, (error, made) => {
-      if (error) return answer(error);
-      if (made !== undefined && folder !== '.') this.#changed.add('.');
-      answer(null);
+    work((missing, value) => {
+      if (missing === null || codeOf(missing) !== 'ENOENT') return answer(missing, value);
+      fs.mkdir(join(this.#root, folder), { recursive: true, mode: 0o700 }, (error, made) => {
+        if (error) return answer(error, value);
+        if (made !== undefined && folder !== '.') this.#changed.add('.');
+        work(answer);
+      });
     });
   }
 
@@ -368,7 +372,10 @@ function writeFully(
 function syncDirectory(path: string, answer: (error: Error | null) => void): void {
   fs.open(path, fs.constants.O_RDONLY, (error, fd) => {
     if (error) return answer(error);
-    fs.fsync(fd, (failure) => fs.close(fd, () => answer(failure)));
+    fs.fsync(fd, (failure) => {
+      fs.close(fd, () => {});
+      answer(failure);
+    });
   });
 }
 
