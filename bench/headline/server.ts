@@ -149,6 +149,7 @@ export function serverWitness(watch: ServerWatch): Witness {
   return {
     before: async () => {
       await watch.serves(TRANSACTIONS.asProof);
+      watch.stopSearching();
       await delay(SETTLE_MS);
       watch.reset();
     },

@@ -5,8 +5,8 @@ import { anonymousBytes } from '../endurance/growth.ts';
 
 const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu'] as const;
 const SAMPLE_EVERY_MS = 50;
-/** Threads are read in every third sample, because the meter takes its time from the migration. */
-const THREADS_EVERY = 3;
+/** Most samples read only the source QEMU, because the meter takes its time from the migration. */
+const DETAILS_EVERY = 3;
 /** The unit of the times in /proc/PID/stat. */
 const TICK_MS = 10;
 const GUEST_THREAD = /^(?:ALL )?CPU/;
@@ -69,7 +69,9 @@ export class ProcessMeter {
   }
 
   cpuMs(): CpuTimes {
-    this.#sample();
+    for (const [role, metered] of this.#processes) {
+      if (sampleTime(metered) && isAgent(role)) this.#sampleMemory(metered);
+    }
     const used = (role: Role): number => {
       const { latestMs = 0, startMs = 0 } = this.#processes.get(role) ?? {};
       return latestMs - startMs;
@@ -109,15 +111,28 @@ export class ProcessMeter {
   #sample(): void {
     this.#samples += 1;
     for (const [role, metered] of this.#processes) {
-      const cpuMs = cpuMsOf(metered.pid);
-      if (cpuMs === null) continue;
-      metered.latestMs = cpuMs;
-      if (role === 'sourceAgent' || role === 'destinationAgent')
-        this.#agentBytes = Math.max(this.#agentBytes, anonymousBytes(metered.pid));
+      if (role === 'sourceQemu') sampleTime(metered);
+      if (this.#samples % DETAILS_EVERY !== 0) continue;
       // QEMU's migration threads end before the meter is read. An agent's busy threads stay.
-      else if (this.#samples % THREADS_EVERY === 0) sampleThreads(metered);
+      if (!isAgent(role)) sampleThreads(metered);
+      else if (sampleTime(metered)) this.#sampleMemory(metered);
     }
   }
+
+  #sampleMemory({ pid }: Metered): void {
+    this.#agentBytes = Math.max(this.#agentBytes, anonymousBytes(pid));
+  }
+}
+
+function isAgent(role: Role): boolean {
+  return role === 'sourceAgent' || role === 'destinationAgent';
+}
+
+/** False once the process is gone. */
+function sampleTime(metered: Metered): boolean {
+  const cpuMs = cpuMsOf(metered.pid);
+  metered.latestMs = cpuMs ?? metered.latestMs;
+  return cpuMs !== null;
 }
 
 export function totalCpuMs(times: CpuTimes): number {

@@ -35,6 +35,7 @@ export function tickWitness(serialFolder: string): Witness {
   return {
     before: async () => {
       await watch.ready();
+      watch.stopSearching();
       await delay(SETTLE_MS);
       watch.reset();
     },

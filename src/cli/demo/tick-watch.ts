@@ -69,6 +69,11 @@ export class TickWatch {
     }
   }
 
+  /** Ends the search for further serial files. Those already found report their own changes. */
+  stopSearching(): void {
+    clearInterval(this.#search);
+  }
+
   reset(): void {
     this.#readAll();
     this.#longestGapMs = 0;
@@ -89,7 +94,7 @@ export class TickWatch {
   }
 
   close(): void {
-    clearInterval(this.#search);
+    this.stopSearching();
     for (const reader of this.#readers.values()) reader.close();
   }
 
