@@ -114,11 +114,26 @@ function headlineDetails({ commit, machine, results }) {
   // A detail with details of its own is the better half of a case.
   const halves = (result) => [result, ...result.details.filter((each) => each.details)];
   const sections = results.flatMap((result) => [
-    ...halves(result).flatMap((half) => [`### ${half.case}`, '', ...figureTable(half), '']),
+    ...halves(result).flatMap((half) => [
+      `### ${half.case}`,
+      '',
+      ...figureTable(half),
+      '',
+      ...floorTable(half),
+    ]),
     ...targetTable(result.targets),
   ]);
   const head = `${circumstances(machine, commit)} Median (least to most).`;
   return ['## Figures', '', head, '', ...sections].join('\n');
+}
+
+function floorTable({ floor }) {
+  if (!floor?.measured) return [];
+  const { samples, ratio, steps = [] } = floor.measured;
+  const sentence = `[The floor](#the-floor) takes ${spread(samples, 1)} ms, and dwcp ${precise(ratio.median)} times as long.`;
+  if (steps.length === 0) return [sentence, ''];
+  const rows = steps.map((step) => row([step.name, spread(step.samples, 1)]));
+  return [sentence, '', "| the floor's work | ms |", '|---|--:|', ...rows, ''];
 }
 
 function targetTable(targets) {

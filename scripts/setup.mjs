@@ -19,7 +19,7 @@ import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { download } from './download.mjs';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
+export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const stamps = join(root, 'build', 'stamps');
 const ADDON = 'native/build/Release/dwcp.node';
 const WIRE = 'scripts/wire.mjs';
@@ -43,6 +43,8 @@ const RDMA_HEADERS = [
   { name: 'libibverbs-dev', present: header('infiniband/verbs.h') },
   { name: 'librdmacm-dev', present: header('rdma/rdma_cma.h') },
 ];
+/** The addon uses Node's OpenSSL, but standalone programs need one to link with. */
+export const OPENSSL = { name: 'libssl-dev', present: 'test -e /usr/include/openssl/evp.h' };
 /**
  * `patch` applies planted faults, git provides earlier releases, clang builds the fuzzers, iperf3
  * and openssl are benchmark baselines, `ip` shapes a link, and `ping` measures it.
@@ -68,8 +70,7 @@ const TEST_TOOLS = [
     package: 'clang libclang-rt-dev',
     present: 'ls "$(clang -print-resource-dir)"/lib/*/libclang_rt.fuzzer*.a',
   },
-  // The addon uses Node's OpenSSL, but standalone programs need one to link with.
-  { name: 'libssl-dev', present: 'test -e /usr/include/openssl/evp.h' },
+  OPENSSL,
 ];
 
 /** For the tests of the web UI, which are skipped with a message if there is no browser. */
@@ -205,7 +206,12 @@ function addonLoads() {
 }
 
 function setUpBenches() {
-  step('bench peers', ['bench/peers', 'native/memory'], 'build/peers/landing', buildPeers);
+  step(
+    'bench peers',
+    ['bench/peers/landing.cc', 'native/memory'],
+    'build/peers/landing',
+    buildPeers,
+  );
   step('lab link', ['bench/lab/link'], 'build/lab/wan-link', buildLab);
   const channels = 'bench/rdma/channel_bench.cc';
   step('rdma bench', [channels, 'native/rdma'], 'build/rdma/channel-bench', () =>
@@ -213,7 +219,7 @@ function setUpBenches() {
   );
 }
 
-function setUpNative() {
+export function setUpNative() {
   // The addon must be rebuilt when the rdma-core headers appear or disappear.
   const rdma = RDMA_HEADERS.map(({ present }) => answers(present)).join();
   const inputs = ['native', 'package-lock.json'];
@@ -293,7 +299,7 @@ function buildVerbs(program, binary) {
  * Installs missing tools if allowed, and otherwise prints the exact command to run. A tool is
  * detected by its name on PATH, or by its shell test in `present`.
  */
-function ensureTools(tools, { mayInstall, mayLack = false } = { mayInstall: true }) {
+export function ensureTools(tools, { mayInstall, mayLack = false } = { mayInstall: true }) {
   const missing = tools.filter(({ name, present }) => !answers(present ?? `command -v ${name}`));
   if (missing.length === 0) return;
   const names = missing.map(({ name }) => name).join(', ');
@@ -317,7 +323,7 @@ function answers(line) {
   return spawnSync('/bin/sh', ['-c', line], { stdio: 'ignore' }).status === 0;
 }
 
-function step(name, inputs, output, build, besides = '') {
+export function step(name, inputs, output, build, besides = '') {
   const hash = hashInputs(inputs) + besides;
   const stamp = join(stamps, name.replaceAll(' ', '-'));
   const fresh =
@@ -351,7 +357,7 @@ function hashInputs(inputs) {
   return hash.digest('hex');
 }
 
-function run(command, args, { quiet = false, env = process.env, by = spawnSync } = {}) {
+export function run(command, args, { quiet = false, env = process.env, by = spawnSync } = {}) {
   const result = by(command, args, {
     cwd: root,
     env,

@@ -1,6 +1,7 @@
 /** The headline's cases: which VM migrates how, against which of QEMU's own ways, and the targets. */
 import type { LinkMode } from '../../src/ports/link-mode.ts';
 import { formatBytes } from '../../src/util/units.ts';
+import type { FloorCost } from '../migration/floor-run.ts';
 import { multifd, multifdZstd, ONE_STREAM, type QemuTuning } from '../migration/qemu-alone.ts';
 
 export const CASE_NAMES = [
@@ -48,6 +49,8 @@ interface Setting {
   readonly link?: Link;
   /** Runs in the first round only. */
   readonly isOnce?: true;
+  /** The side belongs to a case with encryption off, and runs beside that case's agents. */
+  readonly isInPlainCase?: true;
 }
 
 export interface Ours extends Setting {
@@ -59,6 +62,15 @@ export interface Peer extends Setting {
   /** The fastest of these counts. */
   readonly tunings: readonly { readonly name: string; readonly tuning: QemuTuning }[];
 }
+
+/** A program that does only the unavoidable work, or a part of it. */
+export interface FloorSide extends Setting {
+  readonly costs: readonly FloorCost[];
+  /** What this adds to the part before. */
+  readonly step: string;
+}
+
+export type Contender = Ours | Peer | FloorSide;
 
 export interface Match {
   readonly work: string;
@@ -82,7 +94,14 @@ export const SERVER = 'Debian with PostgreSQL, 1 GiB of private RAM that is most
 export const STORAGE = 'a shared disk that is reached over another path';
 
 export function caseOf(name: CaseName, workload: Workload): Case {
-  return { name, matches: MATCHES[name](workload) };
+  return { name, matches: MATCHES[name](workload).map(withOwnAgents) };
+}
+
+function withOwnAgents(match: Match): Match {
+  if (match.ours.encryption === 'on') return match;
+  const marked = <Side>(side: Side) => ({ ...side, isInPlainCase: true }) as const;
+  const peers = match.peers.map((each) => ({ ...each, peer: marked(each.peer) }));
+  return { ...match, ours: marked(match.ours), peers };
 }
 
 const MATCHES: Readonly<Record<CaseName, (workload: Workload) => readonly Match[]>> = {
@@ -234,7 +253,7 @@ const GUEST_TITLES: Readonly<Record<GuestName, string>> = {
 };
 
 /** Cases share their runs of a side with the same key. */
-export function keyOf({ guest, name, link }: Ours | Peer): string {
+export function keyOf({ guest, name, link, isInPlainCase }: Contender): string {
   const limit = link?.limitedBy === 'max-bandwidth' ? ' with a bandwidth limit' : '';
-  return `${GUEST_TITLES[guest]}${limit}, ${name}`;
+  return `${GUEST_TITLES[guest]}${limit}, ${name}${isInPlainCase ? ', plain case' : ''}`;
 }

@@ -1,5 +1,6 @@
 /** `dwcp bench headline`: the README's figures, from one run in which dwcp and QEMU take turns. */
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { join } from 'node:path';
 import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -8,7 +9,7 @@ import { accept, type Form, listOf } from '../../src/util/input/form.ts';
 import { amount, whole, word } from '../../src/util/input/number.ts';
 import { parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
-import { benchDocument, verdicts } from '../harness.ts';
+import { benchDocument, checkout } from '../harness.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
 import { onShapedLink } from '../migration/namespaces.ts';
 import { inVmFolder } from '../migration/vm-folder.ts';
@@ -25,6 +26,7 @@ import {
   type Workload,
 } from './cases.ts';
 import { domainResult } from './domain.ts';
+import { FLOOR_CHOICES, type FloorChoice, floorsOf, verdictsWithFloor } from './floors.ts';
 import type { HeadlinePlan, HeadlineReport, Measured } from './lab.ts';
 import { caseResult } from './results.ts';
 import { describeMove } from './run-text.ts';
@@ -41,6 +43,7 @@ const WHOLE = {
   encryption: 'on',
   mode: 'auto',
   peers: 'on',
+  floors: 'auto',
   channels: '2,4,8',
 };
 const QUICK: typeof WHOLE = {
@@ -83,11 +86,13 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
   const names = list('cases', word([...CASE_NAMES, DOMAIN_CASE] as const));
   const cases = names.flatMap((name) => (name === DOMAIN_CASE ? [] : [caseOf(name, workload)]));
   const hasPeers = accept(word(['on', 'off']), 'peers', set.peers) === 'on';
-  const sides = sidesOf(cases, hasPeers);
+  const floors = accept(word([...FLOOR_CHOICES, 'auto'] as const), 'floors', set.floors);
+  const sides = sidesOf(cases, hasPeers, floors === 'auto' ? (hasPeers ? 'on' : 'off') : floors);
   const rounds = accept(whole({ min: 1, max: 100 }), 'runs', set.runs);
   const askedBytes = set.small === '0' ? 0 : accept(GUEST_SIZE, 'small', set.small);
   const smallBytes = askedBytes < workload.memoryBytes ? askedBytes : 0;
   requireMounts();
+  if (sides.some((side) => 'costs' in side)) buildFloor();
   const needsLink = sides.some(({ link }) => link !== undefined);
   const needs = (...guests: readonly GuestName[]) =>
     sides.some(({ guest }) => guests.includes(guest));
@@ -103,16 +108,29 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
   const results = cases.map((of) => caseResult(of, measured, workload.memoryBytes - smallBytes));
   if (names.includes(DOMAIN_CASE))
     results.push(await domainResult(server ?? (await serverFiles()), hasPeers, options.onProgress));
-  for (const line of verdicts(results)) options.onProgress(line);
+  for (const line of results.flatMap(verdictsWithFloor)) options.onProgress(line);
   return benchDocument('headline', results);
 }
 
 /** Each side once, and next to those that it is compared with. */
-function sidesOf(cases: readonly Case[], hasPeers: boolean): HeadlinePlan['sides'] {
+function sidesOf(
+  cases: readonly Case[],
+  hasPeers: boolean,
+  floors: FloorChoice,
+): HeadlinePlan['sides'] {
   const all = cases
     .flatMap(({ matches }) => matches)
-    .flatMap(({ ours, peers }) => [ours, ...(hasPeers ? peers.map(({ peer }) => peer) : [])]);
+    .flatMap(({ ours, peers }) => [
+      ...floorsOf(ours, floors),
+      ours,
+      ...(hasPeers ? peers.map(({ peer }) => peer) : []),
+    ]);
   return [...new Map(all.map((side) => [keyOf(side), side])).values()];
+}
+
+function buildFloor(): void {
+  const script = join(checkout, 'scripts/floor.mjs');
+  execFileSync(process.execPath, [script], { stdio: ['ignore', 2, 2] });
 }
 
 function requireMounts(): void {

@@ -8,6 +8,7 @@ import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
 import { cleanedUp } from '../interruption.ts';
+import { moveByFloor } from '../migration/floor-run.ts';
 import { serveLabProcess } from '../migration/lab-process.ts';
 import { shapeLink, type TwoHosts } from '../migration/namespaces.ts';
 import { writeTlsKey } from '../migration/qemu-alone.ts';
@@ -20,11 +21,12 @@ import {
   type VmRun,
 } from '../migration/qemu-run.ts';
 import {
+  type Contender,
+  ENCRYPTIONS,
   type Encryption,
   keyOf,
   type Link,
   type Ours,
-  type Peer,
   SERVER_BYTES,
   type Workload,
 } from './cases.ts';
@@ -38,7 +40,7 @@ export interface HeadlinePlan {
   readonly qemu: QemuBinary;
   readonly workload: Workload;
   /** In the order of a round. */
-  readonly sides: readonly (Ours | Peer)[];
+  readonly sides: readonly Contender[];
   readonly rounds: number;
   /** The size of the VM that the agents migrate first, to show how their memory grows; 0 for none. */
   readonly smallBytes: number;
@@ -59,8 +61,6 @@ export type HeadlineReport =
   | ({ readonly type: 'run'; readonly isSmall: boolean } & RoundEvent)
   | ({ readonly type: 'measured' } & Measured);
 
-type Clusters = ReadonlyMap<Encryption, DemoCluster>;
-
 const LOOPBACK: VmHosts = { addressB: '127.0.0.1', enterB: [] };
 const AGENTS_BYTES = 2 ** 30;
 let runs = 0;
@@ -71,8 +71,7 @@ async function runLab(plan: HeadlinePlan): Promise<void> {
   writeTlsKey(folder);
   const local = plan.sides.filter(({ link }) => link === undefined);
   const remote = plan.sides.filter(({ link }) => link !== undefined);
-  const ours = local.filter((side) => !('tunings' in side));
-  const hasSmall = ours.length > 0 && smallBytes > 0;
+  const hasSmall = local.length > 0 && smallBytes > 0;
   const onNote = (text: string): void => report({ type: 'note', text });
   const site = { folder, ramDirectory: ramDirectory(plan), onNote };
   // The guests boot side by side, because each keeps one core busy.
@@ -85,25 +84,32 @@ async function runLab(plan: HeadlinePlan): Promise<void> {
     server === null ? {} : serverGuests(site, server),
   ]);
   const guests: Guests = Object.assign({}, ...all);
-  const measure = (sides: HeadlinePlan['sides'], clusters: Clusters, isSmall = false) =>
+  const measure = (sides: HeadlinePlan['sides'], cluster: DemoCluster | null, isSmall = false) =>
     runInTurns(
-      sides.map((side) => sideOf(side, plan, isSmall ? smallWriters : guests, clusters)),
+      sides.map((side) => sideOf(side, plan, isSmall ? smallWriters : guests, cluster)),
       isSmall ? 1 : plan.rounds,
       (event) => report({ type: 'run', isSmall, ...event }),
     );
-  const encryptions = [...new Set(ours.map(({ encryption }) => encryption))];
   const pool = join(ramDirectory(plan), 'pool');
-  // One after the other, so that the agents of the loopback cases do not burden the others.
-  const overLink = await withWarmMemory(pool, warmBytes(remote, workload), () =>
-    measure(remote, new Map()),
+  // One group after the other, so that no side is burdened by the agents of another case.
+  const sides = await withWarmMemory(pool, warmBytes(remote, workload), () =>
+    measure(remote, null),
   );
-  await withClusters(plan, encryptions, (clusters) =>
-    withWarmMemory(pool, warmBytes(local, workload), async () => {
-      const small = await measure(hasSmall ? ours : [], clusters, true);
-      const sides = [...overLink, ...(await measure(local, clusters))];
-      report({ type: 'measured', sides, small });
-    }),
-  );
+  const small: SideRuns[] = [];
+  for (const encryption of ENCRYPTIONS) {
+    const group = local.filter(
+      ({ isInPlainCase = false }) => isInPlainCase === (encryption === 'off'),
+    );
+    if (group.length === 0) continue;
+    const ours = group.filter((side) => 'isHeld' in side);
+    await withCluster(plan, encryption, null, (cluster) =>
+      withWarmMemory(pool, warmBytes(group, workload), async () => {
+        if (hasSmall) small.push(...(await measure(ours, cluster, true)));
+        sides.push(...(await measure(group, cluster)));
+      }),
+    );
+  }
+  report({ type: 'measured', sides, small });
 }
 
 /** Enough for two QEMUs and the agents. dwcp's checks for free memory must pass without it. */
@@ -128,7 +134,12 @@ function ramDirectory({ folder }: HeadlinePlan): string {
   return join(folder, 'ram');
 }
 
-function sideOf(side: Ours | Peer, plan: HeadlinePlan, guests: Guests, clusters: Clusters): Side {
+function sideOf(
+  side: Contender,
+  plan: HeadlinePlan,
+  guests: Guests,
+  cluster: DemoCluster | null,
+): Side {
   const next = async (): Promise<VmRun> => {
     const prepare = guests[side.guest];
     assert(prepare !== undefined, `the ${side.guest} guest was saved`);
@@ -139,8 +150,13 @@ function sideOf(side: Ours | Peer, plan: HeadlinePlan, guests: Guests, clusters:
     return { ...run, ...(await prepare(name)) };
   };
   const named = { key: keyOf(side), isOnce: side.isOnce ?? false };
-  if (!('tunings' in side)) {
-    const migrate = async () => moveByDwcp(side, await next(), plan, clusters);
+  if ('costs' in side) {
+    const way = { costs: side.costs, ramDirectory: hasSharedRam(side) ? ramDirectory(plan) : null };
+    const migrate = async () => moveByFloor(await next(), way);
+    return { ...named, candidates: [{ name: side.name, migrate }] };
+  }
+  if ('isHeld' in side) {
+    const migrate = async () => moveByDwcp(side, await next(), plan, cluster);
     return { ...named, candidates: [{ name: side.name, migrate }] };
   }
   const tls = side.encryption === 'on' ? { tlsDirectory: plan.folder } : {};
@@ -149,6 +165,10 @@ function sideOf(side: Ours | Peer, plan: HeadlinePlan, guests: Guests, clusters:
     migrate: async () => moveByQemu(await next(), { ...tuning, ...tls }),
   }));
   return { ...named, candidates };
+}
+
+function hasSharedRam({ guest }: Contender): boolean {
+  return guest === 'shared' || guest === 'key-value';
 }
 
 function setUp({ bitsPerSec, limitedBy }: Link, { network }: HeadlinePlan): VmHosts {
@@ -160,30 +180,15 @@ function setUp({ bitsPerSec, limitedBy }: Link, { network }: HeadlinePlan): VmHo
 }
 
 /** A migration over a link gets new agents, which know nothing about the VM or the link. */
-async function moveByDwcp(
-  { guest, link, encryption, isHeld }: Ours,
+function moveByDwcp(
+  side: Ours,
   run: VmRun,
   plan: HeadlinePlan,
-  clusters: Clusters,
+  running: DemoCluster | null,
 ): Promise<VmMove> {
-  const hasSharedRam = guest === 'shared' || guest === 'key-value';
-  const way = { dataPath: hasSharedRam ? 'direct' : 'stream', isHeld } as const;
+  const way = { dataPath: hasSharedRam(side) ? 'direct' : 'stream', isHeld: side.isHeld } as const;
   const move = (cluster: DemoCluster) => moveByAgents(run, cluster, way);
-  if (link !== undefined) return await withCluster(plan, encryption, plan.network, move);
-  const cluster = clusters.get(encryption);
-  assert(cluster !== undefined, `agents run with encryption ${encryption}`);
-  return await move(cluster);
-}
-
-function withClusters(
-  plan: HeadlinePlan,
-  [first, ...rest]: readonly Encryption[],
-  work: (clusters: Clusters) => Promise<void>,
-): Promise<void> {
-  if (first === undefined) return work(new Map());
-  return withCluster(plan, first, null, (cluster) =>
-    withClusters(plan, rest, (others) => work(new Map([...others, [first, cluster]]))),
-  );
+  return running === null ? withCluster(plan, side.encryption, plan.network, move) : move(running);
 }
 
 async function withCluster<T>(

@@ -6,6 +6,7 @@ import { totalCpuMs } from '../migration/process-meter.ts';
 import type { VmMove } from '../migration/qemu-run.ts';
 import { atMost, pairwise } from '../statistics.ts';
 import { type Case, keyOf, type Match } from './cases.ts';
+import { floorOf } from './floors.ts';
 import type { Measured } from './lab.ts';
 import type { SideRuns } from './rounds.ts';
 import { HOSTS, secondsPerGb, TIMELINE_PARTS } from './run-text.ts';
@@ -121,7 +122,7 @@ function matchResult(
       .filter(({ failures }) => failures > 0)
       .map((peer) => alone(`failed migrations of ${peer.name}`, 'migrations', [peer.failures])),
   ];
-  return { ...total, targets, details };
+  return { ...total, targets, floor: floorOf(match.ours, ours, sides), details };
 }
 
 /** Uses the first round, which follows the small VM on the same agents. Empty without that VM. */

@@ -250,7 +250,7 @@ function checkReceipt(receipt: MigrationReceipt, { dataPath, verify }: AgentsWay
   );
 }
 
-async function withSource<Seen extends Testimony, Result>(
+export async function withSource<Seen extends Testimony, Result>(
   { vm, folder, name, witness: watch }: VmRun<Seen>,
   dataPath: MemoryPath['dataPath'],
   work: (source: VmHandle, witness: Witness<Seen>) => Promise<Result>,

@@ -42,6 +42,8 @@ export interface VmHandle {
   pausedAtMs(): number;
   /** Resolves when QEMU reports the end of a migration, which needs the capability `events`, or exits. */
   readonly migrationEnded: Promise<void>;
+  /** Resolves when QEMU waits with the VM paused, which needs `events` and `pause-before-switchover`. */
+  readonly awaitsSwitchover: Promise<void>;
 }
 
 const MIGRATED_WITHIN_MS = 300_000;
@@ -177,6 +179,10 @@ export async function launchVm(
   const migrationEnded = new Promise<void>((resolve) => {
     onEnd = resolve;
   });
+  let onSwitchover = (): void => {};
+  const awaitsSwitchover = new Promise<void>((resolve) => {
+    onSwitchover = resolve;
+  });
   let pausedAtMs = Number.NaN;
   const qmp = await openQmp({
     path: running.qmpPath,
@@ -184,10 +190,11 @@ export async function launchVm(
       if (name === 'STOP') pausedAtMs = performance.now();
       if (name === 'RESUME') onResume(performance.now());
       if (name === 'MIGRATION' && isOver({ status: String(data['status']) })) onEnd();
+      if (name === 'MIGRATION' && data['status'] === 'pre-switchover') onSwitchover();
     },
     onClose: () => onEnd(),
   });
-  return { running, qmp, resumed, migrationEnded, pausedAtMs: () => pausedAtMs };
+  return { running, qmp, resumed, migrationEnded, awaitsSwitchover, pausedAtMs: () => pausedAtMs };
 }
 
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */

@@ -3,7 +3,14 @@ import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { CASE_NAMES, caseOf, keyOf, type Workload } from '../../bench/headline/cases.ts';
+import {
+  CASE_NAMES,
+  type Contender,
+  caseOf,
+  keyOf,
+  type Workload,
+} from '../../bench/headline/cases.ts';
+import { floorsOf, verdictsWithFloor } from '../../bench/headline/floors.ts';
 import { cachedGuest } from '../../bench/headline/guest-cache.ts';
 import { caseResult } from '../../bench/headline/results.ts';
 import { runInTurns, type SideRuns } from '../../bench/headline/rounds.ts';
@@ -99,6 +106,46 @@ test('each case is judged against its first peer, and gives its costs per GB', (
     ['unencrypted', 'QEMU multifd', 1.1],
     ['server-max-bandwidth', 'QEMU, one stream', 0.2],
     ['cutover', undefined, undefined],
+  ]);
+});
+
+test('a missed time stays missed beside its floor, whose ratio is taken round by round', () => {
+  const of = caseOf('unencrypted', WORKLOAD);
+  const [{ ours, peers } = assert.fail()] = of.matches;
+  const runsOf = (side: Contender, times: readonly number[]): SideRuns => {
+    const moves = times.map((ms) => moveOf(ms));
+    return { key: keyOf(side), name: side.name, moves, failures: 0 };
+  };
+  const others = [
+    runsOf(ours, [1200, 2400, 1500]),
+    ...peers.map(({ peer }) => runsOf(peer, [1000, 1000, 1000])),
+  ];
+  const floors = floorsOf(ours, 'on').map((side) => runsOf(side, [1000, 2000, 500]));
+  const result = caseResult(of, { sides: [...floors, ...others], small: [] }, 0);
+  assert.deepEqual(result.floor?.measured, {
+    samples: [1000, 2000, 500],
+    median: 1000,
+    min: 500,
+    max: 2000,
+    ratio: { samples: [1.2, 1.2, 3], median: 1.2 },
+  });
+  assert.deepEqual({ ...result, floor: null }, caseResult(of, { sides: others, small: [] }, 0));
+  const [time = '', downtime = ''] = verdictsWithFloor(result);
+  assert.match(time, /^MISSED .*; dwcp is 20 % above the floor of 1000 ms$/);
+  assert.doesNotMatch(downtime, /floor/);
+});
+
+test('four cases have a floor, with the costs of their own settings', () => {
+  const costs = CASE_NAMES.flatMap((name) =>
+    caseOf(name, { ...WORKLOAD, encryptions: ['on'] })
+      .matches.flatMap(({ ours }) => floorsOf(ours, 'on'))
+      .map((floor) => `${name}: ${floor.costs.join(' ')}`),
+  );
+  assert.deepEqual(costs, [
+    'real-guest: compression hash encryption guest start',
+    'private-ram: hash encryption guest start',
+    'encrypted: hash encryption guest start',
+    'unencrypted: hash guest start',
   ]);
 });
 

@@ -1,0 +1,222 @@
+/**
+ * One migration of a saved VM by the floor (`bench/peers/floor/`), which does only the work that no
+ * migration with dwcp's guarantees can avoid.
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { closeSync, ftruncateSync, openSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { freePort } from '../../src/cli/demo/free-ports.ts';
+import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
+import { assert } from '../../src/util/assert.ts';
+import { DwcpError } from '../../src/util/errors.ts';
+import { checkout } from '../harness.ts';
+import { ProcessMeter } from './process-meter.ts';
+import { type VmMove, type VmRun, withSource } from './qemu-run.ts';
+import { type BenchVm, killVm, launchVm, type VmHandle } from './qemu-vm.ts';
+import { FirstPageWatch } from './timeline.ts';
+
+/**
+ * Without `guest`, the VM is paused before the clock starts. Without `start`, the destination QEMU
+ * is started before then.
+ */
+export type FloorCost = 'compression' | 'hash' | 'encryption' | 'guest' | 'start';
+
+export interface FloorWay {
+  readonly costs: readonly FloorCost[];
+  /** Where the destination's shared RAM is made. Null for private RAM. */
+  readonly ramDirectory: string | null;
+}
+
+const MOVED_WITHIN_MS = 300_000;
+
+/** One of the floor's two processes. They take numbers, and answer in lines. */
+class FloorProcess {
+  readonly #child: ChildProcess;
+  readonly #lines: AsyncIterator<string>;
+  /** Resolves when the process has ended. */
+  readonly ended: Promise<unknown>;
+
+  constructor(enter: readonly string[], args: readonly string[]) {
+    const [program = '', ...rest] = [...enter, join(checkout, 'build/peers/floor'), ...args];
+    const child = spawn(program, rest, { stdio: ['pipe', 'pipe', 2], timeout: MOVED_WITHIN_MS });
+    assert(child.stdout !== null, 'the output is a pipe');
+    child.stdin?.on('error', () => {}); // The missing answer reports it.
+    this.ended = new Promise((resolve) => child.on('close', resolve).on('error', resolve));
+    this.#lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+    this.#child = child;
+  }
+
+  get pid(): number | undefined {
+    return this.#child.pid;
+  }
+
+  tell(...numbers: readonly (number | bigint)[]): void {
+    this.#child.stdin?.write(`${numbers.join(' ')}\n`);
+  }
+
+  async answer(): Promise<string> {
+    const { done, value } = await this.#lines.next();
+    if (done) throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'a process of the floor ended early');
+    return value;
+  }
+
+  async kill(): Promise<void> {
+    this.#child.kill('SIGKILL');
+    await this.ended;
+  }
+}
+
+interface Parties {
+  readonly run: VmRun;
+  readonly source: VmHandle;
+  readonly sender: FloorProcess;
+  readonly receiver: FloorProcess;
+  /** Where the destination QEMU listens. */
+  readonly uri: string;
+}
+
+/**
+ * The clock stops when the destination has loaded the VM. Its memory is then compared with the
+ * source's, and only then does it resume.
+ */
+export async function moveByFloor(run: VmRun, way: FloorWay): Promise<VmMove> {
+  const { vm, hosts, folder, name } = run;
+  const isShared = way.ramDirectory !== null;
+  const streamPath = isShared ? '' : join(folder, `${name}.stream`);
+  return await withSource(run, isShared ? 'direct' : 'stream', async (source, witness) => {
+    const [port, qemuPort] = [await freePort(), await freePort()];
+    const plan = [hosts.addressB, port, vm.memoryBytes, run.maxDowntimeMs, streamPath, qemuPort];
+    const args = [...plan.map(String), ...way.costs];
+    const cleanUps: (() => unknown)[] = [];
+    const start = async (enter: readonly string[], role: string): Promise<FloorProcess> => {
+      const started = new FloorProcess(enter, [role, ...args]);
+      cleanUps.push(() => started.kill());
+      await started.answer();
+      return started;
+    };
+    try {
+      // Like agents, both processes run and are connected before the migration.
+      const receiver = await start(hosts.enterB, 'receive');
+      const sender = await start([], 'send');
+      await receiver.answer();
+      const parties = { run, source, sender, receiver, uri: `tcp:${hosts.addressB}:${qemuPort}` };
+      await enable(source.qmp, isShared ? ['x-ignore-shared', 'pause-before-switchover'] : []);
+      const limits = { 'max-bandwidth': 0, 'downtime-limit': run.maxDowntimeMs };
+      await source.qmp.ask('migrate-set-parameters', limits);
+      const sourceRam = ramOf(source, vm);
+      const launch = destinationOf(parties, way, cleanUps);
+      const early = way.costs.includes('start') ? null : await launch();
+      await witness.before();
+      if (!way.costs.includes('guest')) await source.qmp.ask('stop');
+      const meter = new ProcessMeter({
+        sourceAgent: sender.pid,
+        destinationAgent: receiver.pid,
+        sourceQemu: source.running.process.pid,
+        destinationQemu: early?.running.process.pid,
+      });
+      const firstPage = new FirstPageWatch();
+      cleanUps.push(
+        () => meter.close(),
+        () => firstPage.close(),
+      );
+      const startedAt = performance.now();
+      firstPage.expect();
+      if (isShared) sender.tell(...sourceRam);
+      const begun = isShared ? null : source.qmp.ask('migrate', { uri: `unix:${streamPath}` });
+      const [target] = await Promise.all([early ?? launch(), begun]);
+      meter.join('destinationQemu', target.running.process.pid);
+      const wireBytes = await (isShared ? switchOver(parties) : sender.answer().then(Number));
+      await Promise.race([target.migrationEnded, sender.ended]);
+      const loadedAt = performance.now();
+      const [cpuMs, loads] = [meter.cpuMs(), meter.hostLoads()];
+      await check(receiver, sourceRam, target, vm);
+      await killVm(source.running);
+      await target.qmp.ask('cont');
+      const { fault } = await witness.after();
+      assert(fault === null, `the floor leaves the guest as it was: ${fault}`);
+      const runningMs = loadedAt - startedAt;
+      const downtimeMs = loadedAt - Math.max(startedAt, source.pausedAtMs());
+      const timeline = firstPage.timeline(runningMs, downtimeMs, runningMs);
+      const times = { runningMs, wholeMs: runningMs, totalMs: runningMs, downtimeMs, timeline };
+      const bytes = { wireBytes, memoryBytes: vm.memoryBytes, indexedBytes: 0, referencedBytes: 0 };
+      return { ...times, ...bytes, cpuMs, wholeCpuMs: cpuMs, loads, agentBytes: 0 };
+    } finally {
+      for (const cleanUp of cleanUps.toReversed()) await cleanUp();
+    }
+  });
+}
+
+/** Returns the function that starts the destination QEMU, and gives the receiver its RAM. */
+function destinationOf(
+  { run: { vm, folder, name, hosts }, receiver, uri }: Parties,
+  { ramDirectory }: FloorWay,
+  cleanUps: (() => unknown)[],
+): () => Promise<VmHandle> {
+  return async () => {
+    let { args } = vm;
+    if (ramDirectory !== null) {
+      const path = join(ramDirectory, name);
+      const fd = openSync(path, 'wx+');
+      cleanUps.push(
+        () => closeSync(fd),
+        () => rmSync(path),
+      );
+      ftruncateSync(fd, vm.memoryBytes);
+      receiver.tell(process.pid, fd);
+      args = args.map((arg) => arg.replace(`mem-path=${ramDirectory}`, `mem-path=${path}`));
+    }
+    const waiting = ['-S', '-incoming', 'defer'];
+    const target = await launchVm({ ...vm, args }, folder, `dest-${name}`, waiting, hosts.enterB);
+    cleanUps.push(
+      () => killVm(target.running),
+      () => target.qmp.close(),
+    );
+    await enable(target.qmp, ramDirectory === null ? [] : ['x-ignore-shared']);
+    await target.qmp.ask('migrate-incoming', { uri });
+    if (ramDirectory === null) receiver.tell(...ramOf(target, vm));
+    return target;
+  };
+}
+
+/** For shared RAM: QEMU pauses the VM, and sends its devices after the last page. Returns the bytes sent. */
+async function switchOver({ source, sender, uri }: Parties): Promise<number> {
+  await sender.answer();
+  await source.qmp.ask('migrate', { uri });
+  await Promise.race([source.awaitsSwitchover, sender.ended]);
+  sender.tell(0);
+  const wireBytes = Number(await sender.answer());
+  await source.qmp.ask('migrate-continue', { state: 'pre-switchover' });
+  return wireBytes;
+}
+
+async function check(
+  receiver: FloorProcess,
+  sourceRam: Ram,
+  target: VmHandle,
+  vm: BenchVm,
+): Promise<void> {
+  const { status } = await target.qmp.ask<{ readonly status: string }>('query-migrate');
+  if (status !== 'completed')
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the floor's destination is ${status}`);
+  receiver.tell(...sourceRam, ...ramOf(target, vm));
+  const different = await receiver.answer();
+  assert(different === '0', `the floor's memory arrived: ${different} pages differ`);
+}
+
+type Ram = readonly [pid: number, address: bigint];
+
+/** The VM's RAM is QEMU's only mapping of that size that holds no code. */
+function ramOf({ running: { process } }: VmHandle, { memoryBytes }: BenchVm): Ram {
+  const maps = readFileSync(`/proc/${process.pid}/maps`, 'utf8');
+  const [address, ...others] = [...maps.matchAll(/^(\w+)-(\w+) rw-/gm)].flatMap(([, from, to]) =>
+    BigInt(`0x${to}`) - BigInt(`0x${from}`) === BigInt(memoryBytes) ? [BigInt(`0x${from}`)] : [],
+  );
+  assert(address !== undefined && others.length === 0, "QEMU has one mapping of the RAM's size");
+  return [process.pid, address];
+}
+
+async function enable(qmp: Qmp, names: readonly string[]): Promise<void> {
+  const capabilities = ['events', ...names].map((capability) => ({ capability, state: true }));
+  await qmp.ask('migrate-set-capabilities', { capabilities });
+}

@@ -1,0 +1,158 @@
+// The floor's destination: each thread writes one connection's frames into QEMU's RAM.
+#include <unistd.h>
+
+#include <condition_variable>
+#include <cstring>
+#include <deque>
+#include <mutex>
+
+#include "codec/payload_codec.h"
+#include "floor.h"
+#include "memory/page_digester.h"
+#include "memory/page_kernels.h"
+
+namespace dwcp::floor {
+namespace {
+
+// RAM that begins at `address` in a process. With pid 0 it is mapped here.
+struct Ram {
+  pid_t pid;
+  uint8_t* address;
+};
+
+Ram HearRam() { return {static_cast<pid_t>(Hear()), reinterpret_cast<uint8_t*>(Hear())}; }
+
+// What the threads share.
+struct Target {
+  Ram ram;
+  const PageDigester digester = PageDigester::Random();
+  std::vector<PageDigest> digests;
+  std::mutex mutex;
+  std::condition_variable has_written;
+  uint32_t batches_written = 0;
+};
+
+class Connection {
+ public:
+  Connection(const Plan& plan, int fd, Target* target) : plan_(plan), fd_(fd), target_(*target) {
+    Check(fd >= 0, "accept");
+    cipher_.SetKey(FixedKey(), false);
+  }
+
+  void Run() {
+    while (ReadAll(fd_, &header_, sizeof header_) == sizeof header_) {
+      std::unique_lock<std::mutex> lock(target_.mutex);
+      target_.has_written.wait(lock, [&] { return target_.batches_written >= header_.after; });
+      lock.unlock();
+      if (plan_.encrypts || plan_.compresses || target_.ram.pid != 0) {
+        Write(Decode());
+      } else {
+        ReadInPlace();
+      }
+      if (!header_.ends_batch) continue;
+      lock.lock();
+      target_.batches_written++;
+      target_.has_written.notify_all();
+    }
+    close(fd_);
+  }
+
+ private:
+  uint8_t* Place(size_t i) const { return target_.ram.address + header_.pages[i] * kPageBytes; }
+
+  void ReadInPlace() {
+    for (std::vector<iovec> runs = header_.RunsIn(target_.ram.address); !runs.empty();) {
+      const ssize_t got = readv(fd_, runs.data(), static_cast<int>(runs.size()));
+      Check(got > 0, "readv");
+      Advance(&runs, got);
+    }
+    for (size_t i = 0; plan_.hashes && i < header_.count; i++)
+      target_.digests[header_.pages[i]] = target_.digester.Digest(Place(i));
+  }
+
+  // Nothing reaches the RAM before it is authenticated.
+  uint8_t* Decode() {
+    const SealPart part{payload_, header_.payload_bytes};
+    Check(ReadAll(fd_, part.data, part.size) == part.size, "a frame ends early");
+    if (plan_.encrypts)
+      Check(cipher_.Open(header_.nonce, header_.associated(), &part, 1, header_.tag), "bad tag");
+    if (!plan_.compresses) return payload_;
+    const size_t bytes = header_.count * kPageBytes;
+    Check(decompressor_.Decompress(Codec::kZstd, part.data, part.size, expanded_, bytes), "zstd");
+    return expanded_;
+  }
+
+  void Write(uint8_t* pages) {
+    const bool is_mapped = target_.ram.pid == 0;
+    for (size_t i = 0; i < header_.count; i++) {
+      const uint8_t* page = pages + i * kPageBytes;
+      PageDigest& digest = target_.digests[header_.pages[i]];
+      if (plan_.hashes) {
+        digest = is_mapped ? target_.digester.CopyAndDigest(Place(i), page)
+                           : target_.digester.Digest(page);
+      } else if (is_mapped) {
+        std::memcpy(Place(i), page, kPageBytes);
+      }
+    }
+    if (is_mapped) return;
+    const iovec from{pages, header_.count * kPageBytes};
+    const std::vector<iovec> to = header_.RunsIn(target_.ram.address);
+    const ssize_t written = process_vm_writev(target_.ram.pid, &from, 1, to.data(), to.size(), 0);
+    Check(written == static_cast<ssize_t>(from.iov_len), "process_vm_writev");
+  }
+
+  const Plan& plan_;
+  const int fd_;
+  Target& target_;
+  GcmContext cipher_;
+  Decompressor decompressor_;
+  FrameHeader header_{};
+  uint8_t* const payload_ = Buffer(2 * kFrameBytes);
+  uint8_t* const expanded_ = Buffer(kFrameBytes);
+};
+
+// Counts the pages that differ between the two paused QEMUs, or whose digest is wrong.
+uint64_t Compare(const Plan& plan, const Target& target, const Ram& source, const Ram& copy) {
+  uint8_t *const wanted = Buffer(kFrameBytes), *const found = Buffer(kFrameBytes);
+  uint64_t different = 0;
+  for (uint64_t offset = 0; offset < plan.ram_bytes; offset += kFrameBytes) {
+    for (const auto& [ram, buffer] : {std::pair{source, wanted}, {copy, found}}) {
+      const iovec to{buffer, kFrameBytes}, from{ram.address + offset, kFrameBytes};
+      Check(process_vm_readv(ram.pid, &to, 1, &from, 1, 0) == kFrameBytes, "process_vm_readv");
+    }
+    for (size_t at = 0; at < kFrameBytes; at += kPageBytes) {
+      const PageDigest digest = target.digests[(offset + at) / kPageBytes];
+      different += std::memcmp(wanted + at, found + at, kPageBytes) != 0 ||
+                   (plan.hashes && digest != target.digester.Digest(wanted + at));
+    }
+  }
+  return different;
+}
+
+}  // namespace
+
+void Receive(const Plan& plan) {
+  const int listener = TunedSocket();
+  const auto* at = reinterpret_cast<const sockaddr*>(&plan.receiver);
+  Check(bind(listener, at, sizeof plan.receiver) == 0, "bind");
+  Check(listen(listener, static_cast<int>(plan.threads)) == 0, "listen");
+  Say("listening");
+  Target target;
+  target.digests.assign(plan.ram_bytes / kPageBytes, target.digester.of_zeros());
+  std::deque<Connection> connections;
+  for (unsigned i = 0; i < plan.threads; i++)
+    connections.emplace_back(plan, accept(listener, nullptr, nullptr), &target);
+  Say("ready");
+  // Shared RAM is a file that the driver holds open, and is filled while QEMU starts.
+  if (plan.stream_path.empty()) {
+    const std::string pid = std::to_string(Hear()), fd = std::to_string(Hear());
+    target.ram = {0, MapFile("/proc/" + pid + "/fd/" + fd, plan.ram_bytes)};
+  } else {
+    target.ram = HearRam();
+  }
+  RunAll(plan.threads, [&](unsigned i) { connections[i].Run(); });
+  const Ram source = HearRam(), copy = HearRam();
+  Say(std::to_string(Compare(plan, target, source, copy)));
+}
+
+}  // namespace dwcp::floor
