@@ -33,7 +33,7 @@ import {
 import { type Guests, keyValueGuests, serverGuests, writerGuests } from './guests.ts';
 import { type RoundEvent, runInTurns, type Side, type SideRuns } from './rounds.ts';
 import type { ServerFiles } from './server.ts';
-import { withWarmMemory } from './warm-memory.ts';
+import { undisturbed, withWarmMemory } from './warm-memory.ts';
 
 export interface HeadlinePlan {
   readonly folder: string;
@@ -147,7 +147,8 @@ function sideOf(
     const name = `run-${runs}`;
     const hosts = side.link === undefined ? LOOPBACK : setUp(side.link, plan);
     const run = { name, hosts, folder: plan.folder, maxDowntimeMs: DOWNTIME_LIMIT_MS };
-    return { ...run, ...(await prepare(name)) };
+    const { witness, ...guest } = await prepare(name);
+    return { ...run, ...guest, witness: () => undisturbed(witness()) };
   };
   const named = { key: keyOf(side), isOnce: side.isOnce ?? false };
   if ('costs' in side) {

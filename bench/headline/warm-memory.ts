@@ -10,6 +10,7 @@ import { execFile } from 'node:child_process';
 import { rmSync, truncateSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { promisify } from 'node:util';
+import type { Testimony, Witness } from '../migration/witness.ts';
 
 const HUGE_PAGE_BYTES = 2 * 2 ** 20;
 const BALANCE_EVERY_MS = 20;
@@ -17,6 +18,28 @@ const BALANCE_EVERY_MS = 20;
 const GROWTH_BYTES_MIN = 64 * 2 ** 20;
 
 const run = promisify(execFile);
+
+let growing: Promise<unknown> | null = null;
+let isTiming = false;
+
+/** Keeps the pool from growing while the witness watches, because that takes a core. */
+export function undisturbed<Seen extends Testimony>(witness: Witness<Seen>): Witness<Seen> {
+  return {
+    before: async () => {
+      await witness.before();
+      isTiming = true;
+      await growing;
+    },
+    after: () => {
+      isTiming = false;
+      return witness.after();
+    },
+    close: () => {
+      isTiming = false;
+      witness.close();
+    },
+  };
+}
 
 export async function withWarmMemory<T>(
   path: string,
@@ -28,7 +51,6 @@ export async function withWarmMemory<T>(
   const levelBytes = freemem();
   const mostBytes = count * HUGE_PAGE_BYTES;
   let sizeBytes = mostBytes;
-  let growing: Promise<unknown> | null = null;
   const balance = (): void => {
     if (growing !== null) return;
     const surplusBytes = Math.trunc((freemem() - levelBytes) / HUGE_PAGE_BYTES) * HUGE_PAGE_BYTES;
@@ -36,7 +58,7 @@ export async function withWarmMemory<T>(
     if (wantedBytes < sizeBytes) {
       truncateSync(path, wantedBytes);
       sizeBytes = wantedBytes;
-    } else if (wantedBytes >= sizeBytes + GROWTH_BYTES_MIN) {
+    } else if (!isTiming && wantedBytes >= sizeBytes + GROWTH_BYTES_MIN) {
       // Unlike a write, this takes the pages without clearing them.
       const range = ['--offset', `${sizeBytes}`, '--length', `${wantedBytes - sizeBytes}`];
       growing = run('fallocate', [...range, path]).then(() => {
