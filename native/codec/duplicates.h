@@ -21,7 +21,9 @@ namespace dwcp {
 class Duplicates {
  public:
   explicit Duplicates(uint64_t page_count)
-      : buckets_(std::min(kBucketsMax, page_count / 3 + 1)), tag_of_(page_count) {}
+      : buckets_(std::min(kBucketsMax, page_count / 3 + 1)), tag_of_(page_count) {
+    buckets_.ExpectRandomAccess();
+  }
 
   // Records that `page` is sent with this digest in chunk `seq`. Returns another page that was last
   // sent with the same digest, if the peer has acknowledged it.

@@ -36,7 +36,9 @@ PageHasher& HasherFor(const DiskSecret& secret) {
 }  // namespace
 
 DiskContents::DiskContents(const DiskSecret& secret, uint64_t page_count)
-    : secret_(secret), slots_(std::min(kSlotsMax, 2 * page_count)) {}
+    : secret_(secret), slots_(std::min(kSlotsMax, 2 * page_count)) {
+  slots_.ExpectRandomAccess();
+}
 
 DiskContents::DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image)
     : secret_(secret), slots_(0), image_(std::move(image)) {}

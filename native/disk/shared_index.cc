@@ -2,16 +2,40 @@
 
 #include <algorithm>
 #include <exception>
+#include <future>
 #include <utility>
 
 namespace dwcp::disk {
 namespace {
 
-constexpr uint64_t kReadPages = 512;
+constexpr uint64_t kReadPages = 256;
+// Every page that is sent before its block is indexed goes whole. With one read at a time, storage
+// would rest while its last answer is hashed.
+constexpr size_t kReaders = 3;
 // An entry of the index has 32 bits for its page.
 constexpr uint64_t kPagesEnd = uint64_t{1} << 32;
 
 }  // namespace
+
+// The part of a disk that no reader has taken yet.
+struct SharedIndex::Unread {
+  // Returns the first page of the next read, and its number of pages. That is 0 at the end.
+  std::pair<uint64_t, uint64_t> Take() {
+    std::lock_guard<std::mutex> lock(mutex);
+    if (pages_max == 0 || page == end) return {end, 0};
+    const uint64_t first = image->SkipZeros(page, end);
+    const uint64_t count = std::min({kReadPages, end - first, pages_max});
+    page = first + count;
+    pages_max -= count;
+    return {first, count};
+  }
+
+  Image* const image;
+  uint64_t page;
+  const uint64_t end;
+  uint64_t pages_max;
+  std::mutex mutex;
+};
 
 void SharedIndex::SetReading(bool is_reading) {
   std::lock_guard<std::mutex> lock(mutex_);
@@ -60,8 +84,8 @@ void SharedIndex::IndexAll() {
     pages_left -= share;
     try {
       Index(image.get(), secret, share);
-    } catch (const std::exception&) {
-      // What was indexed before a read failed is still of use.
+    } catch (const std::bad_alloc&) {
+      // The other disks' tables may be smaller.
     }
   }
 }
@@ -75,17 +99,37 @@ void SharedIndex::Index(Image* image, const DiskSecret& secret, uint64_t pages_m
     tables->push_back(table);
     std::atomic_store(&tables_, std::shared_ptr<const Tables>(std::move(tables)));
   }
-  const AlignedPages buffer = AllocatePages(kReadPages);
-  const uint64_t end = std::min(image->page_count(), kPagesEnd);
-  for (uint64_t page = 0; pages_max > 0 && page < end && AwaitTurn();) {
-    page = image->SkipZeros(page, end);
-    const uint64_t count = std::min({kReadPages, end - page, pages_max});
-    image->Read(page, count, buffer.get());
-    for (uint64_t i = 0; i < count; i++, page++) {
-      const uint8_t* bytes = &buffer[i * kPageBytes];
-      if (!IsZeroPage(bytes)) table->Note(page, CrcOfPage(bytes));
+  Unread unread{image, 0, std::min(image->page_count(), kPagesEnd), pages_max, {}};
+  const auto read = [&] {
+    try {
+      Read(&unread, table.get());
+    } catch (const std::exception&) {
+      // What was indexed before a read failed is still of use.
+      std::lock_guard<std::mutex> lock(unread.mutex);
+      unread.pages_max = 0;
     }
-    pages_max -= count;
+  };
+  std::vector<std::future<void>> helpers;
+  while (helpers.size() + 1 < kReaders) {
+    auto task = std::make_shared<std::packaged_task<void()>>(read);
+    std::future<void> done = task->get_future();
+    if (!StartStorageThread([task] { (*task)(); })) break;
+    helpers.push_back(std::move(done));
+  }
+  read();
+  for (const std::future<void>& helper : helpers) helper.wait();
+}
+
+void SharedIndex::Read(Unread* unread, DiskContents* table) {
+  const AlignedPages buffer = AllocatePages(kReadPages);
+  while (AwaitTurn()) {
+    const auto [first, count] = unread->Take();
+    if (count == 0) return;
+    unread->image->Read(first, count, buffer.get());
+    for (uint64_t i = 0; i < count; i++) {
+      const uint8_t* bytes = &buffer[i * kPageBytes];
+      if (!IsZeroPage(bytes)) table->Note(first + i, CrcOfPage(bytes));
+    }
     read_bytes_ += count * kPageBytes;
   }
 }

@@ -1,4 +1,5 @@
-// Indexes the disks that both hosts can read, on one thread, while the index is already in use.
+// Indexes the disks that both hosts can read, on threads of its own, while the index is already in
+// use.
 #pragma once
 #include <atomic>
 #include <condition_variable>
@@ -25,8 +26,10 @@ class SharedIndex final : public StorageIndex, public std::enable_shared_from_th
 
  private:
   using Tables = std::vector<std::shared_ptr<const DiskContents>>;
+  struct Unread;
   void IndexAll();
   void Index(Image* image, const DiskSecret& secret, uint64_t pages_max);
+  void Read(Unread* unread, DiskContents* table);
   // Waits while indexing is paused. Returns false once the index is closed.
   bool AwaitTurn();
 
