@@ -126,6 +126,7 @@
         'qemu/device_gate.cc',
         'qemu/multifd_parser.cc',
         'qemu/relay.cc',
+        'qemu/send_buffer.cc',
         'qemu/source.cc',
         'qemu/stream_parser.cc',
         'qemu/stream_writer.cc',

@@ -98,7 +98,7 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
   }
   if (listen_fd_ >= 0) wanted->push_back({listen_fd_, POLLIN, 0});
   if (qemu_.open()) {
-    short events = MayRead() ? POLLIN : 0;
+    short events = MayRead() && !lets_qemu_write_ ? POLLIN : 0;
     if (qemu_.queued_bytes() > 0) events |= POLLOUT;
     // Skip the socket if no event is wanted: poll always reports a hang-up, so the thread would
     // spin.
@@ -112,6 +112,7 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
 }
 
 void Source::Turn(const std::vector<pollfd>& ready) {
+  lets_qemu_write_ = false;
   if (EventsOf(ready, listen_fd_) != 0) Accept();
   if (queue_ != nullptr && EventsOf(ready, queue_->reader_bell().fd()) != 0) {
     queue_->reader_bell().Silence();
@@ -144,8 +145,13 @@ void Source::Accept() {
 
 void Source::ReadQemu() {
   uint8_t* const bytes = buffer_.get() + kPageBytes;
-  const ssize_t got = qemu_.Read(bytes, PageQueue::kBufferBytes - kPageBytes);
+  constexpr size_t kReadBytes = PageQueue::kBufferBytes - kPageBytes;
+  const ssize_t got = qemu_.Read(bytes, kReadBytes);
   if (got > 0) parser_.Feed(bytes, static_cast<size_t>(got));
+  if (got > 0 && mode_ == Mode::kPages) {
+    send_buffer_.Read(qemu_.fd(), static_cast<size_t>(got));
+    lets_qemu_write_ = send_buffer_.is_enlarged() && static_cast<size_t>(got) < kReadBytes;
+  }
   if (got < 0) {
     qemu_ended_ = true;
     parser_.Finish();

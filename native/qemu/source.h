@@ -8,6 +8,7 @@
 
 #include "memory/page_queue.h"
 #include "qemu/relay.h"
+#include "qemu/send_buffer.h"
 #include "qemu/stream_parser.h"
 #include "qemu/stream_writer.h"
 
@@ -41,6 +42,7 @@ class Source final : public Relay, private TokenSink {
   enum class Mode { kUndecided, kPages, kAwaitsChunks, kDevices, kPassThrough, kFailed };
 
   void Prepare(std::vector<pollfd>* wanted) override;
+  int WaitMs() const override { return lets_qemu_write_ ? 1 : -1; }
   void Turn(const std::vector<pollfd>& ready) override;
   void OnToken(const Token& token) override;
   void OnBytes(const uint8_t* bytes, size_t count) override;
@@ -75,6 +77,9 @@ class Source final : public Relay, private TokenSink {
   StreamWriter writer_;
   Mode mode_ = Mode::kUndecided;
   bool qemu_ended_ = false;
+  SendBuffer send_buffer_;
+  // Skips QEMU's socket for one wait, so that the next read gets a full buffer of pages.
+  bool lets_qemu_write_ = false;
   bool seeks_end_ = true;
   std::vector<uint8_t> devices_;  // the bytes after RAM, kept while SeekEnd is searching
   // Each block's first page in the queue. Empty for a block that stays in the control stream.
