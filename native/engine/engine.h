@@ -164,6 +164,7 @@ class Engine {
   // The loop for listeners and local sockets, which need no load balancing.
   IoLoop* first_loop() { return loops_.front().get(); }
   bool stopping() const { return stopping_; }
+  bool uses_rdma() const { return rdma_ != nullptr; }
   void StartEncoders() { encoders_.Start(); }
   void KickEncoders() { encoders_.Kick(); }
   Sender* NextToEncode();

@@ -191,7 +191,7 @@ void EngineWrap::Attach(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::StreamInfo(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+  Engine::Turn turn(engine_.get());
   Stream* stream = engine_->stream(Int(info, 0));
   if (stream == nullptr || stream->fd() < 0) return info.Env().Null();
   tcp_info tcp{};
@@ -354,7 +354,13 @@ Napi::Value EngineWrap::PathFacts(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+  // Only RDMA's counters change outside the lock. Waiting for that would stop every I/O thread.
+  std::optional<Engine::Turn> turn(engine_.get());
+  std::optional<Engine::Look> look;
+  if (engine_->uses_rdma()) {
+    turn.reset();
+    look.emplace(engine_.get());
+  }
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
   const struct LinkCounters& counters = link->counters();
