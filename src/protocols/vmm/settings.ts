@@ -73,11 +73,21 @@ export interface MigrationFeatures {
   readonly mayPostcopy?: boolean;
 }
 
+export const QUERY_SETTINGS: readonly QmpCommand[] = [
+  command('query-migrate-capabilities'),
+  command('query-migrate-parameters'),
+];
+
 export function* readSettings(): Dialogue<MigrationSettings> {
-  const [capabilities, parameters] = (yield* askAll(
-    command('query-migrate-capabilities'),
-    command('query-migrate-parameters'),
-  )) as [readonly { capability: string; state: boolean }[], Record<string, Parameter>];
+  return settingsIn(yield* askAll(...QUERY_SETTINGS));
+}
+
+/** Reads the answers to `QUERY_SETTINGS`. */
+export function settingsIn(answers: readonly unknown[]): MigrationSettings {
+  const [capabilities, parameters] = answers as [
+    readonly { capability: string; state: boolean }[],
+    Record<string, Parameter>,
+  ];
   return {
     capabilities: Object.fromEntries(capabilities.map((each) => [each.capability, each.state])),
     parameters: filtered(parameters, (_, value) => typeof value !== 'object'),
@@ -107,6 +117,15 @@ export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},
 ): Dialogue<void> {
+  yield* askAll(...changesFrom(yield* readSettings(), side, features));
+}
+
+/** The commands of `prepareMigration` for a QEMU whose settings are known. */
+export function changesFrom(
+  found: MigrationSettings,
+  side: 'source' | 'destination',
+  features: MigrationFeatures,
+): readonly QmpCommand[] {
   const { hasDisks = false, isDirect = false } = features;
   const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
     'return-path': true,
@@ -120,7 +139,6 @@ export function* prepareMigration(
     'auto-converge': features.mayThrottle,
     'switchover-ack': asksToWait(features),
   };
-  const found = yield* readSettings();
   const states: Readonly<Record<string, boolean | undefined>> = {
     ...wanted,
     // dwcp's own bitmaps of copied disks must not migrate. `carryBitmaps` selects the operator's.
@@ -130,10 +148,12 @@ export function* prepareMigration(
   const changes = Object.entries(found.capabilities).flatMap(([name, isOn]) =>
     isOn === (states[name] ?? false) ? [] : [[name, !isOn] as const],
   );
-  yield* askAll(setCapabilities(Object.fromEntries(changes)));
   const isOther = (name: string, value: unknown) => (found.parameters[name] ?? value) !== value;
   const neutral = filtered<unknown>(NEUTRAL_PARAMETERS, isOther);
-  if (Object.keys(neutral).length > 0) yield* ask('migrate-set-parameters', neutral);
+  return [
+    setCapabilities(Object.fromEntries(changes)),
+    ...(Object.keys(neutral).length > 0 ? [command('migrate-set-parameters', neutral)] : []),
+  ];
 }
 
 /**

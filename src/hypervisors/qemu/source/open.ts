@@ -13,7 +13,7 @@ import {
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { asksToWait } from '../../../protocols/vmm/settings.ts';
+import { asksToWait, type MigrationSettings } from '../../../protocols/vmm/settings.ts';
 import {
   awaitsSwitchover,
   chooseDataPath,
@@ -44,6 +44,8 @@ import { StreamOutgoing } from './stream.ts';
 export type FoundDataPath = Pick<DataPathFacts, 'obstacle' | 'isFlagOn'>;
 
 interface Opening extends Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'stopNaming'> {
+  /** QEMU's migration settings before this migration changes them. */
+  readonly settings: MigrationSettings;
   /** QEMU can be asked to leave the time of the switchover to dwcp. */
   readonly canWait: boolean;
 }
@@ -81,7 +83,8 @@ function* openMemory(
   const offer = readEndpoint(options.endpoint).memory;
   const stopNaming = yield* call<() => void>((done) => vm.memory.shareKeptDisks(options, done));
   try {
-    const capabilities = yield* talk(vm.process, surveySource(name));
+    const settings = yield* talk(vm.process, surveySource(name));
+    const capabilities = Object.keys(settings.capabilities);
     const args = vm.inspector.commandLine();
     const { dedicated = null } = options.link;
     const known = {
@@ -101,6 +104,7 @@ function* openMemory(
     const opening = {
       vm,
       options,
+      settings,
       stopNaming,
       hasDisks: hasDisks(options),
       canWait: known.awaitsSwitchover,
@@ -130,7 +134,7 @@ function* openStream(
   try {
     const timesSwitchover = path.route !== 'whole';
     const features = { timesSwitchover, mayThrottle, mayPostcopy, hasDisks };
-    yield* talk(process, prepareStream(features));
+    yield* talk(process, prepareStream(opening.settings, features));
     yield* talk(process, carryBitmaps(bitmapsOf(opening.options), false));
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
     if (opening.options.verifies) requireComparable(digests, path);
@@ -151,7 +155,7 @@ function requireComparable({ blocks = [] }: MemoryDigests, { route, memory }: Da
 function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
   const { process, memory, description } = opening.vm;
   const mayNest = yield* talk(process, checkNestingAtStart(description.name));
-  yield* talk(process, prepareDirect(opening.hasDisks));
+  yield* talk(process, prepareDirect(opening.settings, opening.hasDisks));
   yield* talk(process, carryBitmaps(bitmapsOf(opening.options), true));
   const parts = yield* takeControl(opening, false);
   const ram = yield* call<TrackedRam>((done) => memory.trackRam(done));

@@ -94,8 +94,10 @@ export class RealSlot implements DestinationSlot {
       const guest = await this.#destination.start().finally(release);
       const { pid } = guest.reference;
       const qmp = await guest.qmp();
-      const ram = await findRam(qmp, pid);
-      await promised<void>((saved) => guest.settings.begin(terms.settings, saved));
+      const [ram] = await Promise.all([
+        findRam(qmp, pid),
+        promised<void>((saved) => guest.settings.begin(terms.settings, saved)),
+      ]);
       const files = 'files' in ram ? ram.files : [];
       if (this.#isMapped && this.#current === null)
         await checkLeftAlone(pid, files, this.#ram.files);

@@ -30,16 +30,17 @@ export class SourceDigests implements MemoryDigests {
   #parts: readonly RamPart[] | null = null;
 
   static async of(guest: Ram, qmp: QmpAsker, key: DigestKey): Promise<SourceDigests> {
-    const sizes = await qmp.ask<{ readonly 'plugged-memory'?: number }>(
-      'query-memory-size-summary',
-    );
-    const hasBalloon = await qmp.ask('query-balloon').then(
-      () => true,
-      () => false,
-    );
+    const [sizes, hasBalloon, nodes] = await Promise.all([
+      qmp.ask<{ readonly 'plugged-memory'?: number }>('query-memory-size-summary'),
+      qmp.ask('query-balloon').then(
+        () => true,
+        () => false,
+      ),
+      findNumaBlocks(qmp, guest.memoryBytes),
+    ]);
     return new SourceDigests(guest, key, {
       hasBalloon,
-      nodes: await findNumaBlocks(qmp, guest.memoryBytes),
+      nodes,
       hasModules: (sizes['plugged-memory'] ?? 0) > 0,
     });
   }

@@ -3,8 +3,15 @@
  * resumes the VM.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { ask, type Dialogue } from '../dialogue.ts';
-import { type MigrationFeatures, prepareMigration, throttleMigration } from '../settings.ts';
+import { ask, askAll, command, type Dialogue } from '../dialogue.ts';
+import {
+  changesFrom,
+  type MigrationFeatures,
+  type MigrationSettings,
+  QUERY_SETTINGS,
+  settingsIn,
+  throttleMigration,
+} from '../settings.ts';
 import {
   isOver,
   type MigrationInfo,
@@ -38,26 +45,30 @@ export function* checkRunState(vm: string): Dialogue<void> {
   if (refusal !== null) throw refusal;
 }
 
-/** Returns the names of QEMU's migration capabilities. */
-export function* surveySource(vm: string): Dialogue<readonly string[]> {
-  refuseOtherMigration(vm, migrationInfo(yield* ask('query-migrate')));
-  const all = yield* ask<readonly { readonly capability: string }[]>('query-migrate-capabilities');
-  return all.map(({ capability }) => capability);
+export function* surveySource(vm: string): Dialogue<MigrationSettings> {
+  const [migration, ...settings] = yield* askAll(command('query-migrate'), ...QUERY_SETTINGS);
+  refuseOtherMigration(vm, migrationInfo(migration));
+  return settingsIn(settings);
 }
 
-export function* prepareStream(features: MigrationFeatures): Dialogue<void> {
-  yield* prepareMigration('source', features);
-  if (features.mayThrottle) yield* throttleMigration(0);
-  yield* ask('migrate-set-parameters', {
+export function* prepareStream(
+  found: MigrationSettings,
+  features: MigrationFeatures,
+): Dialogue<void> {
+  const limits = command('migrate-set-parameters', {
     // Turn off QEMU's own bandwidth limit. dwcp's rate limit and flow control already slow QEMU
     // down, and a second limit would only mask them.
     'max-bandwidth': 0,
     'downtime-limit': STREAM_LIMIT_MS,
     ...(features.mayPostcopy ? { 'max-postcopy-bandwidth': 0 } : {}),
   });
+  yield* askAll(...changesFrom(found, 'source', features), limits);
+  if (features.mayThrottle) yield* throttleMigration(0);
 }
 
-export function* prepareDirect(hasDisks: boolean): Dialogue<void> {
-  yield* prepareMigration('source', { hasDisks, isDirect: true });
-  yield* ask('migrate-set-parameters', { 'max-bandwidth': 0, 'downtime-limit': DIRECT_LIMIT_MS });
+export function* prepareDirect(found: MigrationSettings, hasDisks: boolean): Dialogue<void> {
+  yield* askAll(
+    ...changesFrom(found, 'source', { hasDisks, isDirect: true }),
+    command('migrate-set-parameters', { 'max-bandwidth': 0, 'downtime-limit': DIRECT_LIMIT_MS }),
+  );
 }
