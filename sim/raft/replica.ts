@@ -174,6 +174,8 @@ export class RaftReplica implements Replica {
         this.store.write(effect);
         return this.#sync();
       case 'send':
+        if ('isResting' in effect.message && effect.message.isResting)
+          this.#host.world.sometimes('a follower rested');
         if (effect.after === null || effect.after <= this.#durableToken) this.#send(effect.message);
         else this.#held.push(effect);
         return;

@@ -78,7 +78,7 @@ function drawWorkload(random: LabelledStream): Partial<Workload> {
 export function drawVariation(random: LabelledStream): RaftVariation {
   const electionUs = oneOf(random, [150_000, 150_000, 600_000, 60_000]);
   const messageBytes = oneOf(random, [256, 512, 2_048]);
-  return {
+  const drawn = {
     timing: { electionUs, heartbeatUs: oneOf(random, [electionUs / 3, electionUs / 5]) },
     // Small limits, so that a one-minute run reaches full windows, compaction and chunked
     // snapshots.
@@ -99,6 +99,8 @@ export function drawVariation(random: LabelledStream): RaftVariation {
       linearizablePermyriad: oneOf(random, [0, 3_333, 10_000]),
     },
   };
+  const rest = oneOf(random, [{}, { restUs: 2 * electionUs }, { restUs: 6 * electionUs }]);
+  return { ...drawn, timing: { ...drawn.timing, ...rest } };
 }
 
 export function nextInput(random: LabelledStream, serial: number, traffic: Traffic): KvInput {

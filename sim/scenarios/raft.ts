@@ -80,7 +80,7 @@ export function raftScenario(
       ...['a leader was elected', 'a configuration was joint', 'leadership was handed over'],
       ...['a snapshot was installed', 'a replica halted', 'an operation timed out'],
       ...['a replica was told to campaign', 'a group had a learner'],
-      'an operator acted right behind a change',
+      ...['an operator acted right behind a change', 'a follower rested'],
     ],
   };
 }

@@ -94,7 +94,13 @@ export function someMessage(bounds: Bounds = WIDE): fc.Arbitrary<Message> {
       fc.tuple(number, number).map(([commit, round]): Message => {
         return { type: 'heartbeat', ...addressed, commit, round };
       }),
+      fc.tuple(number, number, fc.integer({ min: 1 })).map(([commit, round, restUs]): Message => {
+        return { type: 'heartbeat', ...addressed, commit, round, restUs };
+      }),
       number.map((round): Message => ({ type: 'heartbeatReply', ...addressed, round })),
+      fc.tuple(number, fc.boolean()).map(([round, isResting]): Message => {
+        return { type: 'heartbeatReply', ...addressed, round, isResting };
+      }),
       fc.tuple(snapshot, number).map(([of, round]): Message => {
         return { type: 'snapshotOffer', ...addressed, snapshot: of, round };
       }),

@@ -81,7 +81,7 @@ test('guests that do not answer when their agent starts are found later', () => 
       });
     };
   planted(HostGuests.prototype, 'adopt', make, () => {
-    for (let seed = 1; seed <= 3; seed += 1) {
+    for (let seed = 1; seed <= 5; seed += 1) {
       assert.equal(simulate(migrationScenario(), { seed, ...small }).violation, null, `${seed}`);
     }
   });

@@ -67,6 +67,7 @@ test('clean seeds with every fault of the depth find nothing', () => {
     'a replica was told to campaign',
     'an operator acted right behind a change',
     'a group had a learner',
+    'a follower rested',
   ]) {
     assert.ok(sometimes.has(label), label);
   }

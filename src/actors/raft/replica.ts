@@ -54,6 +54,7 @@ const REFUSED_MAX = 64;
 /** The replica number used for a sender that is not a Raft member. No real host has it. */
 const NOBODY = 0;
 const FLUSH: ReplicaMessage = { type: 'flush' };
+const WAKE: Input = { type: 'wake' };
 const TIMERS = {
   election: { type: 'timer', id: 'election' },
   heartbeat: { type: 'timer', id: 'heartbeat' },
@@ -314,6 +315,7 @@ class Replica {
     if (leader === this.#id) this.#proposeAll(NOBODY, commands, context);
     else if (leader !== null) {
       this.#sendTo(leader, encodeProposals(this.#options.group, commands, true));
+      this.#step(WAKE);
     }
   }
 
@@ -542,6 +544,7 @@ class Replica {
     for (const envelope of forwarded(this.#options.group, commands, this.#messageBytes)) {
       this.#sendTo(leader, envelope);
     }
+    if (commands.length > 0) this.#step(WAKE);
   }
 
   #sendTo(id: number, envelope: dwcp.IEnvelope): void {

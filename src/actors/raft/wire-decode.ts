@@ -13,6 +13,7 @@ import type {
 } from '../../protocols/raft/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type ForwardRejection, REJECTION_TO_WIRE, type RejectedProposal } from './wire.ts';
+import { check, digest, integer, NUMBER_MAX, position, problem } from './wire-fields.ts';
 
 export type RaftPayload =
   | { readonly type: 'message'; readonly message: Message }
@@ -34,15 +35,12 @@ export interface RaftAddress {
   readonly self: number;
 }
 
-/** Far above any real index or term, and small enough that the sum of two is still exact. */
-const NUMBER_MAX = 2 ** 48;
 const MEMBERS_MAX = 1024;
 const ITEMS_MAX = 65_536;
 const SNAPSHOT_BYTES_MAX = 2 ** 40;
 /** The size limit of a snapshot for a non-voting follower, which buffers it in memory. */
 const FOLLOWED_BYTES_MAX = 256 << 20;
 const GROUP = /^[A-Za-z0-9._-]{1,64}$/;
-const DIGEST = /^[0-9a-f]{64}$/;
 
 /** Null for an envelope without a Raft payload, and `ERR_DWCP_PROTOCOL` for an invalid one. */
 export function decodeRaft(
@@ -98,15 +96,18 @@ interface Addressed {
 }
 
 function decodeBody(wire: dwcp.IRaftMessage, addressed: Addressed): Message {
-  const { appendRequest, appendReply, heartbeat, heartbeatReply } = wire;
+  const { appendRequest, appendReply, heartbeat, heartbeatReply, isResting } = wire;
   if (appendRequest) return decodeAppend(appendRequest, addressed);
   if (appendReply) return decodeAppendReply(appendReply, addressed);
   if (heartbeat) {
     const commit = integer(heartbeat.commit, 'commit');
-    return { type: 'heartbeat', ...addressed, commit, round: integer(heartbeat.round, 'round') };
+    const round = integer(heartbeat.round, 'round');
+    const restUs = integer(heartbeat.restUs, 'restUs');
+    return { type: 'heartbeat', ...addressed, commit, round, ...(restUs > 0 && { restUs }) };
   }
   if (heartbeatReply != null) {
-    return { type: 'heartbeatReply', ...addressed, round: integer(heartbeatReply, 'round') };
+    const round = integer(heartbeatReply, 'round');
+    return { type: 'heartbeatReply', ...addressed, round, ...(isResting != null && { isResting }) };
   }
   return decodeElection(wire, addressed) ?? decodeSnapshotting(wire, addressed);
 }
@@ -364,37 +365,4 @@ function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
   });
   const leader = integer(wire.leader, 'leader');
   return { type: 'rejections', leader: leader === 0 ? null : leader, rejections };
-}
-
-/** Validates a log position: index and term are 0 only together, and term <= `messageTerm`. */
-function position(
-  wire: { readonly index?: number | null; readonly term?: number | null } | null | undefined,
-  messageTerm: number,
-): { readonly index: number; readonly term: number } {
-  const index = integer(wire?.index, 'index');
-  const term = integer(wire?.term, 'term of an entry');
-  const fits = (index === 0) === (term === 0) && term <= messageTerm;
-  check(fits, () => `an entry ${index} of term ${term} in term ${messageTerm}`);
-  return { index, term };
-}
-
-function digest(value: string | null | undefined): string {
-  const text = value ?? '';
-  check(DIGEST.test(text), () => 'a malformed digest');
-  return text;
-}
-
-function integer(value: number | null | undefined, name: string, least: number = 0): number {
-  const number = value ?? 0;
-  const isOne = Number.isSafeInteger(number) && number >= least && number <= NUMBER_MAX;
-  check(isOne, () => `${name} ${number}`);
-  return number;
-}
-
-function check(condition: boolean, what: () => string): void {
-  if (!condition) throw problem(what());
-}
-
-function problem(what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_PROTOCOL', `a faulty peer sent an invalid Raft message: ${what}`);
 }

@@ -82,10 +82,12 @@ function bodyOf(message: Message): dwcp.IRaftMessage {
       const hint = { index: hintIndex, term: hintTerm };
       return { appendReply: { round, matchIndex, refused: { previousIndex, hint, damaged } } };
     }
-    case 'heartbeat':
-      return { heartbeat: { commit: message.commit, round: message.round } };
+    case 'heartbeat': {
+      const { commit, round, restUs = null } = message;
+      return { heartbeat: { commit, round, restUs } };
+    }
     case 'heartbeatReply':
-      return { heartbeatReply: message.round };
+      return { heartbeatReply: message.round, isResting: message.isResting ?? null };
     case 'preVoteRequest':
       return { preVoteRequest: { index: message.lastIndex, term: message.lastTerm } };
     case 'preVoteReply':

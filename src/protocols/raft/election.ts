@@ -148,6 +148,8 @@ function becomeLeader(state: ReplicaState): void {
   state.votes.clear();
   state.peers.clear();
   state.leaseRevoked = false;
+  state.workedUs = state.nowUs;
+  state.restEndUs = null;
   state.uncommittedBytes = 0;
   state.reads.newTerm();
   state.changeRole('leader', state.id, 'elected');

@@ -1,6 +1,42 @@
-/** Default limits and timeouts, and their validation. */
+/** A replica's limits and timeouts, their defaults and their validation. */
 import { assert } from '../../util/assert.ts';
-import type { RaftLimits, RaftTiming } from './types.ts';
+
+/** Bounds on a replica's messages, queues and log. Each has a default. */
+export interface RaftLimits {
+  /** The most entry bytes in one append. */
+  readonly messageBytes: number;
+  /** The most appends, and bytes, in flight to one follower. */
+  readonly inflightMessages: number;
+  readonly inflightBytes: number;
+  /** Bytes of commands proposed and not committed. */
+  readonly uncommittedBytes: number;
+  /** Bytes handed to the state machine and not yet applied. */
+  readonly applyingBytes: number;
+  readonly waitingReads: number;
+  readonly snapshotChunkBytes: number;
+  /** A snapshot is taken at every index that is a multiple of this. 0 disables snapshots. */
+  readonly snapshotEveryEntries: number;
+  /** Entries kept below a snapshot, for followers that lag a little. */
+  readonly keptTailEntries: number;
+  /**
+   * Above this size the log is compacted even if a follower that is receiving a snapshot needs it.
+   */
+  readonly logBytes: number;
+}
+
+/** The intervals of a replica, in microseconds. Each but `restUs` has a default. */
+export interface RaftTiming {
+  readonly heartbeatUs: number;
+  /** The minimum election timeout. Each actual timeout is random, between this and twice this. */
+  readonly electionUs: number;
+  /** A write that takes longer makes a leader step down. */
+  readonly diskStallUs: number;
+  /**
+   * The heartbeat interval while the log is idle. It applies only if every reachable replica sets
+   * it. If nothing wakes a replica, a silent leader is replaced up to this much later.
+   */
+  readonly restUs?: number;
+}
 
 export const DEFAULT_LIMITS: RaftLimits = {
   messageBytes: 1 << 20,

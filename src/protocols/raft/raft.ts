@@ -4,6 +4,7 @@
  *
  * - election: pre-vote, voting, leader stickiness
  * - replication/: appends, flow control, commit, heartbeats, check-quorum
+ * - rest: slower heartbeats while the log is idle
  * - reads/: read index and leases
  * - snapshots/: transfer, installation, log compaction
  * - configuration/: quorums and membership changes
@@ -18,6 +19,7 @@ import { read } from './reads/read-index.ts';
 import { receive } from './receive.ts';
 import { heartbeatTimer } from './replication/heartbeat.ts';
 import { unreachable } from './replication/leader.ts';
+import { wakeFor } from './rest.ts';
 import { snapshotTaken } from './snapshots/compaction.ts';
 import { snapshotVerified } from './snapshots/receiver.ts';
 import { snapshotRead } from './snapshots/transfer.ts';
@@ -57,6 +59,7 @@ function step(state: ReplicaState, input: Timed<Input>): readonly Effect[] {
   if (state.halted !== null) return refuseHalted(input);
   state.begin(input.nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
+  wakeFor(state, input);
   take(state, input);
   return state.finish();
 }
@@ -97,6 +100,8 @@ function take(
       return unreachable(state, input.id);
     case 'campaign':
       return startPreVote(state);
+    case 'wake':
+      return;
   }
 }
 

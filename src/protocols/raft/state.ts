@@ -128,7 +128,7 @@ export class ReplicaState {
   // Election timing.
   /**
    * When this replica last heard from a leader, or restarted. It refuses to vote for other
-   * candidates for one election timeout after this.
+   * candidates for one election timeout after this. During a rest it is the rest's end.
    */
   heardUs: number = Number.NEGATIVE_INFINITY;
   electionTimeoutUs = 0;
@@ -140,6 +140,10 @@ export class ReplicaState {
   uncommittedBytes = 0;
   transfer: Transfer | null = null;
   leaseRevoked = false;
+  /** When this leader last had anything to do but heartbeats. */
+  workedUs = 0;
+  /** When the next heartbeat is due, while this leader rests. */
+  restEndUs: number | null = null;
   readonly reads: ReadQueue;
 
   #others: Effect[] = [];

@@ -10,8 +10,10 @@
  */
 import type { RandomStream } from '../../ports/random.ts';
 import type { ReadGuarantee, Role } from '../consensus/replica.ts';
+import type { RaftLimits, RaftTiming } from './limits.ts';
 
 export type * from '../consensus/replica.ts';
+export type { RaftLimits, RaftTiming };
 
 /** A replica's id, a positive safe integer. The driver maps ids to host names. */
 export type ReplicaId = number;
@@ -175,12 +177,17 @@ export interface Heartbeat extends Addressed {
   /** The leader's commit index, capped at the last entry that this follower is known to have. */
   readonly commit: LogIndex;
   readonly round: number;
+  /** Announces a rest: if the follower accepts, the next heartbeat may take this long. */
+  readonly restUs?: number;
 }
 
 /** Confirms the leader for the heartbeat's `round`. */
 export interface HeartbeatReply extends Addressed {
   readonly type: 'heartbeatReply';
+  /** Round 0 answers no heartbeat. It asks a resting leader or follower to wake. */
   readonly round: number;
+  /** Whether the follower accepted a rest. Absent if it never rests. */
+  readonly isResting?: boolean;
 }
 
 /**
@@ -306,7 +313,9 @@ export type Input =
   /** The link to a replica broke, so messages in flight are lost. */
   | { readonly type: 'unreachable'; readonly id: ReplicaId }
   /** Starts an election now, at bootstrap or on an operator's request. Still runs a pre-vote. */
-  | { readonly type: 'campaign' };
+  | { readonly type: 'campaign' }
+  /** Ends a rest. Give it to a follower when a command is forwarded to its leader. */
+  | { readonly type: 'wake' };
 
 /** Bytes to append to the log. The effect that answers the proposal has the same `requestId`. */
 export interface Command {
@@ -504,38 +513,6 @@ export interface Restored {
   readonly damagedTerm?: Term;
   /** The stored term or vote is corrupt, so this replica must never vote again. */
   readonly voteDamaged: boolean;
-}
-
-/** Bounds on a replica's messages, queues and log. Each has a default. */
-export interface RaftLimits {
-  /** The most entry bytes in one append. */
-  readonly messageBytes: number;
-  /** The most appends, and bytes, in flight to one follower. */
-  readonly inflightMessages: number;
-  readonly inflightBytes: number;
-  /** Bytes of commands proposed and not committed. */
-  readonly uncommittedBytes: number;
-  /** Bytes handed to the state machine and not yet applied. */
-  readonly applyingBytes: number;
-  readonly waitingReads: number;
-  readonly snapshotChunkBytes: number;
-  /** A snapshot is taken at every index that is a multiple of this. 0 disables snapshots. */
-  readonly snapshotEveryEntries: number;
-  /** Entries kept below a snapshot, for followers that lag a little. */
-  readonly keptTailEntries: number;
-  /**
-   * Above this size the log is compacted even if a follower that is receiving a snapshot needs it.
-   */
-  readonly logBytes: number;
-}
-
-/** The intervals of a replica, in microseconds. Each has a default. */
-export interface RaftTiming {
-  readonly heartbeatUs: number;
-  /** The minimum election timeout. Each actual timeout is random, between this and twice this. */
-  readonly electionUs: number;
-  /** A write that takes longer makes a leader step down. */
-  readonly diskStallUs: number;
 }
 
 /** The options of {@link createRaft}. */

@@ -71,6 +71,8 @@ test('a flood on slow links costs the cluster neither its leader nor its commits
       .map((host) => group.node(host).ownership.group())
       .map(({ leader, term }) => ({ leader, term }));
   sinks.run(3 * SECOND_US);
+  // Resting followers would put up with late heartbeats.
+  group.adopts('a', 'wakes');
   const before = terms();
   const startUs = group.world.nowUs;
   for (const { from, to } of pairs) {

@@ -4,6 +4,7 @@ import type { Network } from './network.ts';
 
 /** After each event: mostly nothing, sometimes a client, now and then a fault. */
 export function chaos(network: Network, choices: Choices): void {
+  if (choices.isLull(network.timeUs)) return;
   const byte = choices.byte();
   if (byte < 190) return;
   const ids = [...network.hosts.keys()];

@@ -6,20 +6,31 @@
 export interface Schedule {
   readonly seed: number;
   readonly length: number;
+  /** Clients and faults pause now and then, for long enough that the cluster may rest. */
+  readonly hasLulls?: boolean;
 }
 
 export class Choices {
   readonly #stream: { below(bound: number): number };
   readonly #length: number;
+  readonly #hasLulls: boolean;
   #at = 0;
+  #lullEndUs = 0;
 
-  constructor({ seed, length }: Schedule) {
+  constructor({ seed, length, hasLulls = false }: Schedule) {
+    this.#hasLulls = hasLulls;
     this.#stream = seededStream(seed);
     this.#length = length;
   }
 
   get isExhausted(): boolean {
     return this.#at >= this.#length;
+  }
+
+  isLull(timeUs: number): boolean {
+    if (this.#hasLulls && timeUs >= this.#lullEndUs && this.byte() >= 250)
+      this.#lullEndUs = timeUs + this.byte() * 10_000;
+    return timeUs < this.#lullEndUs;
   }
 
   byte(): number {

@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import type { Schedule } from './choices.ts';
 import { Network } from './network.ts';
+import type { Mutation } from './test-host.ts';
 
 const someSchedule: fc.Arbitrary<Schedule> = fc.record({
   seed: fc.nat(2 ** 31 - 1),
@@ -27,6 +28,33 @@ test('no schedule breaks an invariant, and when it heals the group goes on', () 
   for (const type of ['snapshotChunk', 'restore', 'timeoutNow', 'readIndexReply', 'compact']) {
     assert.ok((seen.get(type) ?? 0) > 0, `${type} never happened`);
   }
+});
+
+test('no schedule breaks an invariant of a cluster that rests between its faults', () => {
+  let rests = 0;
+  const mutate: Mutation = (raft) => ({
+    ...raft,
+    step: (input) => {
+      const effects = raft.step(input);
+      for (const effect of effects) {
+        const isLong = effect.type === 'setTimer' && effect.atUs > input.nowUs + 50_000;
+        if (isLong && effect.id === 'heartbeat') rests += 1;
+      }
+      return effects;
+    },
+  });
+  fc.assert(
+    fc.property(someSchedule, (drawn) => {
+      const schedule = { ...drawn, hasLulls: true };
+      const timing = { restUs: 600_000 };
+      const network = new Network({ voters: 3, joiners: 2, schedule, timing, mutate });
+      network.runChaos();
+      network.run(3_000_000);
+      assert.ok(network.makesProgress(20_000_000), 'no progress within 20 s after healing');
+    }),
+    { numRuns: 40 },
+  );
+  assert.ok(rests > 0, 'no leader rested');
 });
 
 test('a follower with part of a newer snapshot takes the older one that its leader now offers', () => {

@@ -25,7 +25,7 @@ import { ReplicaMachine } from '../machine.ts';
 import type { ReplicaMessage } from '../messages.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS } from '../options.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from '../proposals.ts';
-import { replicaPath } from '../wire.ts';
+import { encodeProposals, replicaPath } from '../wire.ts';
 import { decodeFollowed, decodeRaft, type Followed, type FollowedHeader } from '../wire-decode.ts';
 import { ReplicaFeed } from './feed.ts';
 
@@ -48,6 +48,7 @@ type FollowerContext = ActorContext<ReplicaMessage>;
 
 const MAILBOX_LIMIT = 16_384;
 const MESSAGE_BYTES = REPLICA_LIMITS.messageBytes;
+/** How often timeouts and retries are checked while this host waits for something. */
 const TICK_US = 200_000;
 const ASK_EVERY_US = 1_000_000;
 /** If the host that supplies the replicated log is silent for this long, switch to another host. */
@@ -95,13 +96,14 @@ class Follower {
       makeNonce((count) => random.bytes(count)),
     );
     if (options.group !== null) this.#machine = this.#newMachine();
-    context.setTimer('tick', context.nowUs() + TICK_US, { type: 'tick' });
+    this.#tickLater(context, TICK_US);
   }
 
   receive(message: ReplicaMessage, context: FollowerContext): void {
     switch (message.type) {
       case 'propose': {
         const { command, timeoutMs, done } = message;
+        if (this.#proposals.count === 0) this.#tickLater(context, TICK_US);
         this.#proposals.add(command, deadlineUs(timeoutMs, context.nowUs()), done);
         return this.#propose(context);
       }
@@ -270,11 +272,21 @@ class Follower {
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
     if (this.#feeder !== null && nowUs - this.#heardUs > SILENT_US) this.#leave(context);
-    else if (nowUs - this.#askedUs >= ASK_EVERY_US) this.#ask(context);
+    else if (nowUs >= nextBeatUs(this.#askedUs, ASK_EVERY_US)) this.#ask(context);
     this.#proposals.expire(nowUs, () => noQuorum(this.#status()));
     this.#proposals.silentSince(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
-    context.setTimer('tick', nextBeatUs(nowUs, TICK_US), { type: 'tick' });
+    const isWaiting = this.#proposals.count > 0;
+    // Commands go straight to the leader. If it is silent, the voters may rest without noticing, and
+    // an empty relay wakes them.
+    if (isWaiting && this.#feeder !== null && this.#group !== null)
+      this.#options.send(this.#feeder, encodeProposals(this.#group, [], true));
+    const isCalm = !isWaiting && this.#heardUs >= nowUs - SILENT_US + ASK_EVERY_US;
+    this.#tickLater(context, isCalm ? ASK_EVERY_US : TICK_US);
+  }
+
+  #tickLater(context: FollowerContext, periodUs: number): void {
+    context.setTimer('tick', nextBeatUs(context.nowUs(), periodUs), { type: 'tick' });
   }
 
   #leave(context: FollowerContext): void {

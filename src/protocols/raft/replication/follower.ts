@@ -3,6 +3,7 @@ import { assert } from '../../../util/assert.ts';
 import { heal } from '../damage.ts';
 import { startElection } from '../election.ts';
 import type { LogPosition } from '../log.ts';
+import { acceptRest } from '../rest.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
 import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../types.ts';
@@ -76,7 +77,11 @@ function refuse(state: ReplicaState, message: AppendRequest): void {
 export function heartbeat(state: ReplicaState, message: Heartbeat): void {
   hearLeader(state, message.from);
   const { from: to, round } = message;
-  state.send({ type: 'heartbeatReply', from: state.id, to, term: state.term, round }, 'term');
+  const rest = acceptRest(state, message);
+  state.send(
+    { type: 'heartbeatReply', from: state.id, to, term: state.term, round, ...rest },
+    'term',
+  );
   noticeLoss(state, message.commit);
   if (state.lostEnd !== null) reportDamage(state, message, state.lostEnd.index);
   commitTo(state, Math.min(message.commit, state.log.lastIndex));

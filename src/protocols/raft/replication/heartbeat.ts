@@ -6,6 +6,7 @@
 import { assert } from '../../../util/assert.ts';
 import { quorumValue } from '../configuration/quorum.ts';
 import { answerRead } from '../reads/read-release.ts';
+import { endRest, restIfAccepted, restToAnnounce } from '../rest.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
 import { expireTransfer, handOver } from '../succession.ts';
@@ -13,6 +14,7 @@ import type { Progress } from './progress.ts';
 
 export function heartbeatTimer(state: ReplicaState): void {
   if (state.role !== 'leader') return;
+  endRest(state);
   if (quorumContactUs(state) < state.nowUs - state.timing.electionUs) {
     return becomeFollower(
       state,
@@ -28,6 +30,8 @@ export function heartbeatTimer(state: ReplicaState): void {
   expireTransfer(state);
   beginRound(state);
   armHeartbeat(state);
+  // A leader without followers gets no reply that could begin its rest.
+  restIfAccepted(state);
 }
 
 export function armHeartbeat(state: ReplicaState): void {
@@ -48,10 +52,14 @@ export function beginRound(state: ReplicaState): void {
     }
     reads.unstarted = [];
   }
+  const rest = restToAnnounce(state);
   for (const peer of state.peers.values()) {
     const commit = Math.min(state.commit, peer.matchIndex);
     const { id: to } = peer;
-    state.send({ type: 'heartbeat', from: state.id, to, term: state.term, commit, round }, 'term');
+    state.send(
+      { type: 'heartbeat', from: state.id, to, term: state.term, commit, round, ...rest },
+      'term',
+    );
   }
   confirmReads(state);
 }
@@ -103,7 +111,7 @@ function confirmReads(state: ReplicaState): void {
 
 export function quorumContactUs(state: ReplicaState): number {
   return quorumValue(state.configuration, (id) =>
-    id === state.id ? state.nowUs : (state.peers.get(id)?.lastContactUs ?? 0),
+    id === state.id ? state.nowUs : (state.peers.get(id)?.silentSinceUs ?? 0),
   );
 }
 

@@ -1,5 +1,6 @@
 /** The leader's handling of its followers' replies. */
 
+import { noteRest } from '../rest.ts';
 import { releasePinned } from '../snapshots/pins.ts';
 import { resumeTransfer, snapshotProgress } from '../snapshots/transfer.ts';
 import type { ReplicaState } from '../state.ts';
@@ -22,6 +23,7 @@ export function heartbeatReply(state: ReplicaState, message: HeartbeatReply): vo
   const peer = peerOf(state, message);
   if (peer === null) return;
   contacted(state, peer, message.round);
+  noteRest(state, peer, message);
   if (peer.state === 'snapshot') resumeTransfer(state, peer);
   else resendWhereSilent(state, peer);
 }

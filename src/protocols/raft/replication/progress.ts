@@ -41,6 +41,10 @@ export class Progress {
   ackedRound = 0;
   ackedRoundUs: number = Number.NEGATIVE_INFINITY;
   lastResendUs: number = Number.NEGATIVE_INFINITY;
+  canRest = false;
+  /** The end of the rest that the follower has accepted, and of the last one that it took. */
+  restEndUs: number = Number.NEGATIVE_INFINITY;
+  wokeUs: number = Number.NEGATIVE_INFINITY;
 
   constructor(id: ReplicaId, nextIndex: LogIndex, limits: RaftLimits, nowUs: number) {
     this.id = id;
@@ -48,6 +52,10 @@ export class Progress {
     this.inflights = new Inflights(limits.inflightMessages, limits.inflightBytes);
     // A new member has had no chance to reply yet, so measure its silence from now.
     this.lastContactUs = nowUs;
+  }
+
+  get silentSinceUs(): number {
+    return Math.max(this.lastContactUs, this.wokeUs);
   }
 
   get isPaused(): boolean {

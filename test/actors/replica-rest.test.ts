@@ -1,0 +1,25 @@
+/** Replica actors with an agent's timing, whose leader falls silent while the log is idle. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { timingFor } from '../../src/actors/raft/options.ts';
+import { answer, ReplicaWorld, SECOND_US } from './replica-world.ts';
+
+test('a write at a resting follower does not wait for the end of the rest', () => {
+  const replicas = new ReplicaWorld(3, { timing: timingFor(150) });
+  const [leader, follower] = [replicas.leader(), replicas.follower()];
+  replicas.run(3 * SECOND_US);
+  let frames = 0;
+  replicas.onFrame = (_from, _to, frame) => {
+    frames += 1;
+    return frame;
+  };
+  replicas.run(10 * SECOND_US);
+  assert.equal(frames, 40, 'each second, a heartbeat to each follower and its reply');
+  replicas.await('the next heartbeats are answered', () => frames === 44);
+  replicas.run(20_000);
+  replicas.crash(leader);
+  const proposed = replicas.propose(follower, 'x');
+  replicas.run(400_000);
+  assert.equal(answer(proposed), '1 x');
+  replicas.end();
+});
