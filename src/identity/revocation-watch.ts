@@ -1,4 +1,5 @@
 /** Watches the revocation files, so that a change takes effect without a reload. */
+import { untilBeatMs } from '../util/beat.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { Credentials } from './credentials.ts';
 
@@ -17,6 +18,7 @@ export function watchRevoked(
   onChange: (error: DwcpError | null) => void,
 ): () => void {
   const reread = (): void => {
+    timer = later();
     if (!credentials.takeRevocationChange()) return;
     try {
       credentials.reloadRevoked();
@@ -26,6 +28,7 @@ export function watchRevoked(
     }
     onChange(null);
   };
-  const timer = setInterval(reread, EVERY_MS).unref();
-  return () => clearInterval(timer);
+  const later = (): NodeJS.Timeout => setTimeout(reread, untilBeatMs(EVERY_MS)).unref();
+  let timer = later();
+  return () => clearTimeout(timer);
 }

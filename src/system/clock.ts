@@ -10,7 +10,8 @@ const MAX_DELAY_MS = 2 ** 31 - 1;
  * during a suspend.
  */
 export function systemClock(): Clock {
-  const originNs = process.hrtime.bigint();
+  // Counts from the start of the process, like `untilBeatMs`.
+  const originNs = process.hrtime.bigint() - BigInt(Math.round(performance.now() * 1e6));
   const nowUs = countingSleep({
     awakeUs: () => Number((process.hrtime.bigint() - originNs) / 1000n),
     wallUs: () => Date.now() * 1000,

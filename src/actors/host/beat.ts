@@ -6,3 +6,8 @@
 export function nextBeatUs(nowUs: number, periodUs: number): number {
   return (Math.round(nowUs / periodUs) + 1) * periodUs;
 }
+
+/** The first multiple of `periodUs` after now, for work that must not wait longer than a period. */
+export function firstBeatUs(nowUs: number, periodUs: number): number {
+  return (Math.floor(nowUs / periodUs) + 1) * periodUs;
+}

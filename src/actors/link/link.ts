@@ -246,7 +246,7 @@ export class Link {
     session.established = { agreement, bulk, streams };
     streams.start(context);
     this.#climbLater(context, CLIMB_US);
-    this.#lookLater(session, context);
+    this.#lookAt(context.nowUs() + STREAMS_WITHIN_US, session, context);
     if (!agreement.features.includes(MODES_FEATURE)) return;
     const takePingUs = (): number | null => session.takePingUs();
     this.#modes.begin({ bulk, streams, takePingUs }, context);
@@ -263,8 +263,7 @@ export class Link {
     if (gone.reason === 'crashed') this.#fail(lost(this.#peer, `${gone.path} crashed`), context);
   }
 
-  #lookLater(session: LinkSession, context: LinkContext): void {
-    const atUs = context.nowUs() + STREAMS_WITHIN_US;
+  #lookAt(atUs: number, session: LinkSession, context: LinkContext): void {
     context.setTimer('look', atUs, { type: 'lookForStreams', session: session.number });
   }
 
@@ -274,7 +273,7 @@ export class Link {
    */
   #lookForStreams(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
-    this.#lookLater(session, context);
+    this.#lookAt(nextBeatUs(context.nowUs(), STREAMS_WITHIN_US), session, context);
     const { agreement, bulk } = session.established;
     const error =
       bulk.counters().streams > 0

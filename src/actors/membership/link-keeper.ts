@@ -7,6 +7,7 @@ import {
   type LeaseInput,
   LinkLeases,
 } from '../../protocols/membership/link-leases.ts';
+import { firstBeatUs } from '../host/beat.ts';
 import type { ActorContext } from '../host/system.ts';
 import { lost } from '../link/errors.ts';
 import type { PeerLinks, PeerNews } from '../router.ts';
@@ -105,9 +106,8 @@ export class LinkKeeper {
     if (isSurveying && [...wanted].every((peer) => view.links.has(peer) || isDown(peer))) {
       for (const onLinked of this.#surveys.splice(0)) context.effect(onLinked);
     }
-    context.setTimer('look', nowUs + (isSurveying ? SURVEY_LOOK_US : LOOK_EVERY_US), {
-      type: 'look',
-    });
+    const atUs = isSurveying ? nowUs + SURVEY_LOOK_US : firstBeatUs(nowUs, LOOK_EVERY_US);
+    context.setTimer('look', atUs, { type: 'look' });
   }
 
   #step(input: LeaseInput, context: Context): void {

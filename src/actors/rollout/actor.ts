@@ -3,6 +3,7 @@
  */
 import { FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
+import { firstBeatUs } from '../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';
@@ -35,7 +36,7 @@ export function rolloutActor(
   };
   const look = (core: RolloutCore, context: ActorContext<RolloutMessage>): RolloutCore => {
     for (const flag of FLAGS) review(core, flag, context.nowUs());
-    context.setTimer('look', context.nowUs() + LOOK_EVERY_US, { type: 'look' });
+    context.setTimer('look', firstBeatUs(context.nowUs(), LOOK_EVERY_US), { type: 'look' });
     return core;
   };
   return {

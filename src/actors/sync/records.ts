@@ -5,6 +5,7 @@
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { RecordInput } from '../../protocols/sync/record-types.ts';
 import { predatesBoot, Records, ROUND_US } from '../../protocols/sync/records.ts';
+import { firstBeatUs } from '../host/beat.ts';
 import type { ActorContext } from '../host/system.ts';
 import { type HostsNews, spawnBody } from '../membership/actor-body.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';
@@ -68,7 +69,7 @@ class RecordActor {
       case 'hosts':
         return { type: 'hosts', hosts: new Set(this.#parts.group.hosts()) };
       case 'round': {
-        context.setTimer('round', context.nowUs() + ROUND_US, news);
+        context.setTimer('round', firstBeatUs(context.nowUs(), ROUND_US), news);
         const before = this.#recordOf(this.#parts.self, context.nowUs());
         const now = ownReport(this.#parts);
         return {

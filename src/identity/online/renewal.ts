@@ -5,6 +5,7 @@
  */
 import { randomInt, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { untilBeatMs } from '../../util/beat.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Address } from '../../util/input/address.ts';
 import { withAuthorityLock } from '../authority-lock.ts';
@@ -81,10 +82,11 @@ export class Renewal {
     return grants.hasAuthorityKey(this.#directory) && !this.#parts.isByzantine();
   }
 
-  #lookLater(): void {
+  #lookLater(delayMs = LOOK_EVERY_MS): void {
     if (this.#isStopped) return;
-    const look = (): void => void this.#look().finally(() => this.#lookLater());
-    this.#timer = setTimeout(look, LOOK_EVERY_MS).unref();
+    const look = (): void =>
+      void this.#look().finally(() => this.#lookLater(untilBeatMs(LOOK_EVERY_MS)));
+    this.#timer = setTimeout(look, delayMs).unref();
   }
 
   /** Goes by the time of day, so that a host also catches up after its clock was set. */

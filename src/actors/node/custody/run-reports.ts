@@ -8,6 +8,7 @@ import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
+import { firstBeatUs } from '../../host/beat.ts';
 import type { ActorContext } from '../../host/system.ts';
 import { askedId } from '../../ids.ts';
 import type { NodeView } from '../../view/view.ts';
@@ -133,7 +134,7 @@ export class RunReports {
     const reporting = this.#reporting(run);
     if (reporting.served !== null || !this.#takesReports(run)) return;
     reporting.served = reporting.waiting.splice(0);
-    reporting.nextCheckUs = context.nowUs() + CHECK_EVERY_US;
+    reporting.nextCheckUs = firstBeatUs(context.nowUs(), CHECK_EVERY_US);
     const read = context.completion<readonly OpenImage[]>((outcome) => {
       return { type: 'imagesRead', run, outcome };
     });
