@@ -104,6 +104,8 @@ export interface Guest extends Partial<PostcopyGuest> {
   /** After the exit. Null if that cannot be told; absent for kinds of VM that never shut down. */
   hasCrashed?(done: Completion<boolean | null>): void;
   state(done: Completion<GuestState>): void;
+  /** Nothing has happened to the VM since the last `state`. Absent for kinds of VM without events. */
+  readonly isUnchanged?: boolean;
   /** The writable disk images that the VM has open now. Absent for kinds of VM without disks. */
   images?(done: Completion<readonly OpenImage[]>): void;
   /** The statistics that the guest's workload reports, or null if it reports none. */

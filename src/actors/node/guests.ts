@@ -1,11 +1,12 @@
 /**
- * The VMs that this host manages. Each is watched for its exit and polled several times a second.
+ * The VMs that this host manages. Each is watched for its exit, and polled several times a second
+ * while its state may have changed.
  */
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { nextBeatUs } from '../host/beat.ts';
+import { firstBeatUs, nextBeatUs } from '../host/beat.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';
@@ -21,6 +22,8 @@ import type {
 import { type NodeActorOptions, reportFault } from './options.ts';
 
 const POLL_INTERVAL_US = 200_000;
+/** For the changes that no event reports, such as a hot-plugged device that blocks migration. */
+const POLL_ALL_EVERY_US = 3_000_000;
 /**
  * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
  * and block the command that resumes the VM.
@@ -37,6 +40,7 @@ export class GuestTable {
   readonly #reports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #openLooks = new WeakMap<Guest, number>();
+  #pollAllUs = 0;
 
   constructor(options: NodeActorOptions, insist: Insist) {
     this.#options = options;
@@ -283,11 +287,19 @@ export class GuestTable {
   }
 
   #poll(context: NodeContext): void {
+    const pollsAll = context.nowUs() >= this.#pollAllUs;
+    if (pollsAll) this.#pollAllUs = firstBeatUs(context.nowUs(), POLL_ALL_EVERY_US);
     for (const managed of this.#guests.values()) {
-      this.#look(managed.guest, context);
+      if (pollsAll || !this.#isUnchanged(managed)) this.#look(managed.guest, context);
       if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
+  }
+
+  #isUnchanged({ guest, epoch, migrationId }: ManagedGuest): boolean {
+    if (!guest.isUnchanged || migrationId !== null || this.#openLooks.get(guest)) return false;
+    const shown = this.#options.view.guests.get(guest.reference.name);
+    return shown?.migrationId === null && shown.epoch === epoch;
   }
 
   #pollLater(context: NodeContext): void {

@@ -49,6 +49,7 @@ export class QemuGuest implements Guest {
   readonly settings: Restorer;
   readonly handover: QemuHandover;
   needs: GuestNeeds = { cpu: null, blocker: null };
+  isUnchanged = false;
   readonly #parts: QemuGuestParts;
   readonly #describer: Describer;
   readonly #shutdown: ShutdownWatch;
@@ -73,6 +74,9 @@ export class QemuGuest implements Guest {
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
     this.#runner.listen();
+    process.onEvent(() => {
+      this.isUnchanged = false;
+    });
   }
 
   get memory(): MemoryPath | null {
@@ -106,7 +110,13 @@ export class QemuGuest implements Guest {
   }
 
   state(done: Completion<GuestState>): void {
-    this.#run(this.#state(), done);
+    // Set before asking, so that an event that overtakes the answer is not forgotten.
+    this.isUnchanged = true;
+    runSteps(this.#parts.clock, this.#state(), (state) => {
+      if (!state.ok || state.value === 'fenced' || this.settings.isMigrating)
+        this.isUnchanged = false;
+      done(state);
+    });
   }
 
   images(done: Completion<readonly OpenImage[]>): void {
@@ -324,6 +334,7 @@ export class QemuGuest implements Guest {
       noteMore();
     });
     this.#runner.send({ type: 'noted', isDone: noted.ok });
+    this.isUnchanged = false;
     if (!noted.ok) throw noted.error;
   }
 
@@ -349,6 +360,9 @@ export class QemuGuest implements Guest {
   }
 
   #run<T>(steps: Steps<T>, done: Completion<T>): void {
-    runSteps(this.#parts.clock, steps, done);
+    runSteps(this.#parts.clock, steps, (outcome) => {
+      this.isUnchanged = false;
+      done(outcome);
+    });
   }
 }
