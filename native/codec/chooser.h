@@ -44,8 +44,13 @@ class CodecChooser {
   void Acknowledged(uint64_t bytes, uint64_t took_us, bool starved);
 
   double wire_bytes_per_sec() const { return wire_rate_; }
+  // How far encoding should be ahead of the wire. Encoders share the processors with VMs, and a
+  // wire that runs dry while they wait for their turn would call for a cheaper codec.
+  uint64_t lead_bytes() const { return static_cast<uint64_t>(wire_rate_ * kLeadSec); }
 
  private:
+  static constexpr double kLeadSec = 0.08;
+
   // A moving sum over chunks, in which newer chunks weigh more.
   struct Sum {
     double raw = 0;    // page bytes

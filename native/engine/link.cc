@@ -264,9 +264,10 @@ void Link::Tick(uint64_t now_us) {
   staging_target_.Measure(now_us, acked_bytes_, pace.rtt_min_us);
   stream_share_.Measure(pace.bytes_per_sec);
   measured->SetUnsentLimit(stream_share_.UnsentBytes());
+  const uint64_t lead_bytes = encodes() ? chooser_.lead_bytes() : 0;
   for (auto& sender : senders_) {
     sender->Tick(now_us);
-    sender->LimitOutstanding(staging_target_.bytes() + sender->waiting_bytes());
+    sender->LimitOutstanding(staging_target_.bytes() + lead_bytes + sender->waiting_bytes());
   }
   // Wake all streams. Usually only one is woken per chunk, and it may be stuck on a full socket.
   Kick();

@@ -11,6 +11,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <optional>
 
 #include "binding/cache_wrap.h"
 #include "binding/codec_policy.h"

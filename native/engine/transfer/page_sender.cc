@@ -276,7 +276,8 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const std::shared_ptr<Baselines> baselines = baselines_;
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
                          references_ != nullptr ? references_->index() : nullptr);
-  // Encoders that are faster than the link would have filled their queue by now.
+  // Encoders that are faster than the link would have gained a lead by now.
+  if (2 * backlog_bytes() > chooser.lead_bytes()) chunks_in_a_row_ = 0;
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max()) chooser.Steer(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
   const CodecTrial trial = chooser.Next(backlog_bytes());
