@@ -40,6 +40,10 @@ size_t Compressor::Compress(CodecChoice choice, const uint8_t* in, size_t bytes,
   ZSTD_CCtx_reset(zstd_, ZSTD_reset_session_only);
   ZSTD_CCtx_setParameter(zstd_, ZSTD_c_compressionLevel, choice.level);
   ZSTD_CCtx_setParameter(zstd_, ZSTD_c_minMatch, settings.match_bytes_min);
+  if (bytes <= settings.block_bytes) {
+    const size_t written = ZSTD_compress2(zstd_, out, capacity, in, bytes);
+    return ZSTD_isError(written) ? 0 : written;
+  }
   ZSTD_CCtx_setPledgedSrcSize(zstd_, bytes);
   ZSTD_outBuffer output{out, capacity, 0};
   ZSTD_inBuffer input{in, 0, 0};
