@@ -51,7 +51,8 @@ void WireProbe::Sample() {
   const Stream::Pace pace = stream->Measure();
   if (pace.acked_bytes <= acked_bytes_ || pace.bytes_per_sec == 0) return;
   acked_bytes_ = pace.acked_bytes;
-  rates_.push_back(pace.bytes_per_sec);
+  // While the sender is the limit, the kernel repeats its last rate, which may be that of a burst.
+  if (rates_.empty() || pace.bytes_per_sec != rates_.back()) rates_.push_back(pace.bytes_per_sec);
 }
 
 bool WireProbe::Build(Buffer* buffer, Stream* stream) {
