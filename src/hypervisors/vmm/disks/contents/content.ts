@@ -1,13 +1,14 @@
 /**
  * Tells whether two hosts have files of equal content, reading as little as possible. A file is
- * hashed at most once while it stays unchanged, and never on the event loop.
+ * sampled and hashed at most once while it stays unchanged, and never on the event loop.
  */
 import { createHash, webcrypto } from 'node:crypto';
-import { open, stat } from 'node:fs/promises';
+import type { BigIntStats } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { z } from 'zod';
 import type { Content } from '../../../../ports/file-content.ts';
-import { fingerprintOfImage } from '../../../image-files.ts';
+import { fingerprintOfImage, identityOf, withFile } from '../../../image-files.ts';
 
 const hash = z.string().max(128);
 export const contentSchema: z.ZodType<Content> = z.object({
@@ -32,6 +33,8 @@ const DEVICE = { slowMs: 10_000, keptMs: 600_000 };
 const DIGESTS_MAX = 256;
 
 const digests = new Map<string, { readonly digest: Promise<string>; untilMs: number }>();
+/** The samples of files, by version. */
+const sampled = new Map<string, string>();
 
 /** Null if the file cannot be read. A large file is hashed unless it `isShared`, or until `untilMs`. */
 export async function readContent(
@@ -83,16 +86,26 @@ interface Found extends Omit<Content, 'digest'> {
 }
 
 async function look(file: string): Promise<Found | null> {
-  const samples = await fingerprintOfImage(file);
-  const found = await stat(file, { bigint: true }).catch(() => null);
-  if (samples === null || found === null) return null;
+  const found = await statusOf(file);
+  if (found === null) return null;
   const { dev, rdev, ino, size, mtimeNs, ctimeNs, ctimeMs } = found;
-  if (found.isBlockDevice())
-    return { samples, stamp: null, version: `${rdev} ${samples}`, isSmall: false, isSettled: true };
   // No program can set a file's change time, so a copy never has the same stamp.
   const stamp = `${ino} ${size} ${mtimeNs} ${ctimeNs}`;
+  const version = `${dev} ${stamp}`;
   const isSettled = Math.abs(Date.now() - Number(ctimeMs)) > SETTLED_MS;
-  return { samples, stamp, version: `${dev} ${stamp}`, isSmall: size <= SMALL_BYTES, isSettled };
+  const samples = sampled.get(version) ?? (await fingerprintOfImage(file));
+  if (samples === null) return null;
+  if (found.isBlockDevice())
+    return { samples, stamp: null, version: `${rdev} ${samples}`, isSmall: false, isSettled: true };
+  if (sampled.size >= DIGESTS_MAX) sampled.clear();
+  if (isSettled) sampled.set(version, samples);
+  return { samples, stamp, version, isSmall: size <= SMALL_BYTES, isSettled };
+}
+
+/** Opens the file, because only that makes NFS ask its server. */
+async function statusOf(file: string): Promise<BigIntStats | null> {
+  if (identityOf(file) === null) return null;
+  return withFile(file, 'r', (handle) => handle.stat({ bigint: true })).catch(() => null);
 }
 
 function digestOf(file: string, { version, stamp, isSettled }: Found): Promise<string> {
