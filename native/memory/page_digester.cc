@@ -104,8 +104,7 @@ PageDigest Fold(const Key& key, const Sums& sums) {
 }  // namespace
 
 PageDigester::PageDigester(std::shared_ptr<const Key> key) : key_(std::move(key)) {
-  alignas(64) static constexpr uint8_t kZeros[kPageBytes] = {};
-  of_zeros_ = Digest(kZeros);
+  of_zeros_ = Digest(kZeroPage);
 }
 
 PageDigester PageDigester::Keyed(const uint8_t* key) { return PageDigester(Expand(key)); }

@@ -12,6 +12,8 @@ namespace dwcp {
 // are equal: see page_digester.h.
 using PageCrc = uint64_t;
 
+alignas(64) inline constexpr uint8_t kZeroPage[4096] = {};
+
 bool IsZeroPage(const void* page);
 PageCrc CrcOfPage(const void* page);
 // Copies `source` to `target`, and returns the CRC of what was written.

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "memory/page_kernels.h"
 #include "memory/region.h"
 
 namespace dwcp {
@@ -15,8 +16,6 @@ constexpr size_t kWaitingBuffersMax = 8;
 constexpr size_t kWaitingPagesMax = 32768;
 // Pages in chunks may be many more, for a long round trip or while storage is read.
 constexpr size_t kKeptBuffersMax = 512;
-
-alignas(64) constexpr uint8_t kZeroPage[kPageBytes] = {};
 
 }  // namespace
 

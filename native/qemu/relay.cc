@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <linux/sockios.h>
-#include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -52,11 +51,10 @@ ssize_t Peer::Read(uint8_t* bytes, size_t count) {
 }
 
 Relay::Relay(Notify notify) : notify_(std::move(notify)) {
-  wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-  if (wake_fd_ < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
+  if (bell_.fd() < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
 }
 
-Relay::~Relay() { close(wake_fd_); }
+Relay::~Relay() = default;
 
 void Relay::Start() {
   thread_ = std::thread([this] { Run(); });
@@ -68,11 +66,7 @@ void Relay::Stop() {
   if (thread_.joinable()) thread_.join();
 }
 
-void Relay::Wake() {
-  const uint64_t one = 1;
-  // Ignore failure: an eventfd whose counter is full is already readable.
-  (void)!write(wake_fd_, &one, sizeof one);
-}
+void Relay::Wake() { bell_.Ring(); }
 
 void Relay::Emit(const char* type, std::string message) {
   bool first;
@@ -113,12 +107,10 @@ void Relay::Run() {
   std::vector<pollfd> fds;
   while (!stopping_) {
     fds.clear();
-    fds.push_back({wake_fd_, POLLIN, 0});
+    fds.push_back({bell_.fd(), POLLIN, 0});
     Prepare(&fds);
     if (poll(fds.data(), fds.size(), WaitMs()) < 0) continue;
-    uint64_t count;
-    while (read(wake_fd_, &count, sizeof count) > 0) {
-    }
+    if (fds.front().revents != 0) bell_.Silence();
     if (!stopping_) Turn(fds);
   }
 }

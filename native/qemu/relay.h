@@ -11,6 +11,8 @@
 #include <thread>
 #include <vector>
 
+#include "memory/bell.h"
+
 namespace dwcp::qemu {
 
 // Reading stops while a write queue holds this many bytes, which applies back-pressure.
@@ -80,7 +82,7 @@ class Relay {
   void Run();
 
   Notify notify_;
-  int wake_fd_;
+  Bell bell_;
   std::atomic<bool> stopping_{false};
   std::thread thread_;
   std::mutex event_mutex_;

@@ -1,11 +1,12 @@
 #include "relay/unpacker.h"
 
+#include "memory/page_kernels.h"
+
 namespace dwcp::relay {
 namespace {
 
 constexpr char kDamaged[] = "the peer sent a damaged batch";
 constexpr char kTooMuch[] = "the peer relay sent more than its window allows";
-constexpr uint8_t kZeros[kPage] = {};
 
 const uint8_t* Copy(FieldReader* from, size_t count, ByteQueue* out) {
   const uint8_t* bytes = from->Take(count);
@@ -90,7 +91,7 @@ void Unpacker::Unpack(const Batch& batch, ByteQueue* out) {
     Require(offset >= made && offset + kPage <= batch.raw_bytes, kDamaged);
     Copy(&rest, offset - made, out);
     if (mark % 2 == 1) {
-      out->Append(kZeros, kPage);
+      out->Append(kZeroPage, kPage);
     } else {
       UnpackOffered(&rest, out);
     }

@@ -131,9 +131,8 @@ PageHasher HasherOf(const Napi::Value& value) {
 
 // Reading a file hole through a mapping would allocate it, so a static zero page is used instead.
 const uint8_t* PageOrZeros(const Region& region, uint64_t page, const PageSet* holes) {
-  static constexpr uint8_t kZeros[kPageBytes] = {};
   const bool is_hole = holes != nullptr && page < holes->page_count() && holes->Has(page);
-  return is_hole ? kZeros : region.page(page);
+  return is_hole ? kZeroPage : region.page(page);
 }
 
 const PageSet* HolesOf(const Napi::Value& value) {

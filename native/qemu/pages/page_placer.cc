@@ -10,7 +10,6 @@
 namespace dwcp::qemu {
 namespace {
 
-constexpr uint8_t kZeros[kTargetPageBytes] = {};
 // So many pages are read back at once. They should stay in the processor's cache.
 constexpr size_t kReadBackPages = 64;
 
@@ -65,7 +64,7 @@ void PagePlacer::AddBlock(const Token& token) {
 
 void PagePlacer::PlaceZeros(uint64_t page) {
   const uint64_t offset = page * kTargetPageBytes;
-  if (is_written_[page]) return Queue(kZeros, kTargetPageBytes, offset);
+  if (is_written_[page]) return Queue(kZeroPage, kTargetPageBytes, offset);
   unwritten_.push_back(Span(reinterpret_cast<void*>(ram_.address + offset), kTargetPageBytes));
   if (unwritten_.size() == kReadBackPages) ClearUnwritten();
 }
@@ -99,7 +98,7 @@ void PagePlacer::ClearUnwritten() {
   read_back_.resize(kReadBackPages * kTargetPageBytes);
   const iovec all = Span(read_back_.data(), unwritten_.size() * kTargetPageBytes);
   Check(process_vm_readv(ram_.pid, &all, 1, unwritten_.data(), unwritten_.size(), 0), all.iov_len);
-  const iovec zeros = Span(kZeros, kTargetPageBytes);
+  const iovec zeros = Span(kZeroPage, kTargetPageBytes);
   for (size_t i = 0; i < unwritten_.size() && error_.empty(); i++) {
     if (IsZeroPage(&read_back_[i * kTargetPageBytes])) continue;
     Check(process_vm_writev(ram_.pid, &zeros, 1, &unwritten_[i], 1, 0), kTargetPageBytes);

@@ -18,7 +18,6 @@ namespace {
 constexpr uint64_t kReadBackPages = 32;
 constexpr uint64_t kPagemapPages = 512;
 constexpr uint64_t kPresentOrSwapped = uint64_t{3} << 62;
-constexpr uint8_t kZeroPage[kPageBytes] = {};
 
 int OpenProcFile(pid_t pid, const char* name) {
   return open(("/proc/" + std::to_string(pid) + "/" + name).c_str(), O_RDONLY | O_CLOEXEC);
