@@ -18,6 +18,7 @@
 #include <random>
 #include <system_error>
 
+#include "core/check.h"
 #include "engine/local_socket.h"
 #include "qemu/source.h"
 #include "qemu/stream_format.h"
@@ -231,6 +232,33 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
   tally->rounds++;
 }
 
+// QEMU's socket buffer is large only while the stream is fast. The kernel lets only root enlarge
+// it.
+void CheckSendBuffer(const std::string& path) {
+  const int listener = dwcp::ListenLocal(path), qemu = dwcp::ConnectLocal(path);
+  const int ours = accept(listener, nullptr, nullptr);
+  dwcp::qemu::SendBuffer buffer;
+  dwcp::qemu::SendBuffer::Clock::time_point now;
+  const auto size_after_second_at = [&](size_t bytes_per_sec) {
+    for (int ms = 0; ms < 1000; ms++)
+      buffer.Read(ours, bytes_per_sec / 1000, now += std::chrono::milliseconds(1));
+    int bytes = 0;
+    socklen_t size = sizeof bytes;
+    getsockopt(qemu, SOL_SOCKET, SO_SNDBUF, &bytes, &size);
+    return bytes;
+  };
+  const int usual_bytes = size_after_second_at(0);
+  DWCP_CHECK(size_after_second_at(100e6) == usual_bytes, "a slow stream keeps its buffer");
+  const int fast_bytes = size_after_second_at(1e9);
+  DWCP_CHECK(fast_bytes > usual_bytes || geteuid() != 0, "a fast stream gets a larger buffer");
+  DWCP_CHECK(size_after_second_at(1e6) == usual_bytes, "the buffer shrinks again");
+  close(qemu);
+  char none;
+  DWCP_CHECK(recv(ours, &none, 1, MSG_DONTWAIT) == 0, "no duplicate holds QEMU's end open");
+  for (const int fd : {ours, listener}) close(fd);
+  unlink(path.c_str());
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -239,6 +267,7 @@ int main(int argc, char** argv) {
   uint64_t seed = argc > 2 ? strtoull(argv[2], nullptr, 10) : std::random_device{}();
   char folder[] = "/tmp/dwcp-relay-XXXXXX";
   if (mkdtemp(folder) == nullptr) return 1;
+  CheckSendBuffer(std::string(folder) + "/buffer");
   Tally tally;
   const auto until = std::chrono::steady_clock::now() + std::chrono::seconds(seconds);
   while (std::chrono::steady_clock::now() < until) Round(folder, seed++, &tally);

@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -14,11 +15,23 @@
 namespace dwcp::qemu {
 namespace {
 
+namespace fs = std::filesystem;
+
 constexpr auto kInterval = std::chrono::milliseconds(20);
 // The kernel doubles this, and about 3 MiB of pages then fit.
 constexpr int kEnlargedBytes = 2 << 20;
 // In bytes per second. Between the two, the size stays as it is.
 constexpr double kFastRate = 300e6, kSlowRate = 150e6;
+
+// Nothing else may be duplicated: closing a file can wait for its storage, and a network socket
+// would take on our cgroup's traffic class.
+bool IsUnixSocket(const fs::path& descriptor) {
+  std::error_code ignored;
+  if (fs::read_symlink(descriptor, ignored).native().rfind("socket:", 0) != 0) return false;
+  char protocol[32] = {};
+  getxattr(descriptor.c_str(), "system.sockprotoname", protocol, sizeof protocol - 1);
+  return std::strncmp(protocol, "UNIX", 4) == 0;
+}
 
 // Returns a duplicate of the peer's descriptor for this connection, or -1. Only one connection is
 // ever made to our address.
@@ -30,13 +43,11 @@ int OtherEnd(int socket) {
   if (getsockname(socket, reinterpret_cast<sockaddr*>(&ours), &bytes) != 0) return -1;
   const int process = static_cast<int>(syscall(SYS_pidfd_open, peer.pid, 0));
   if (process < 0) return -1;
-  namespace fs = std::filesystem;
   int found = -1;
-  std::error_code error, ignored;
+  std::error_code error;
   for (fs::directory_iterator each("/proc/" + std::to_string(peer.pid) + "/fd", error);
        found < 0 && !error && each != fs::directory_iterator(); each.increment(error)) {
-    // Closing a duplicate of a file could wait for its storage.
-    if (fs::read_symlink(each->path(), ignored).native().rfind("socket:", 0) != 0) continue;
+    if (!IsUnixSocket(each->path())) continue;
     const int theirs = std::atoi(each->path().filename().c_str());
     const int copy = static_cast<int>(syscall(SYS_pidfd_getfd, process, theirs, 0));
     sockaddr_un to{};
@@ -54,8 +65,7 @@ int OtherEnd(int socket) {
 
 }  // namespace
 
-void SendBuffer::Read(int socket, size_t bytes) {
-  const Clock::time_point now = Clock::now();
+void SendBuffer::Read(int socket, size_t bytes, Clock::time_point now) {
   if (!since_) since_ = now;
   read_bytes_ += bytes;
   if (!is_reachable_ || now - *since_ < kInterval) return;

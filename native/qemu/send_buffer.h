@@ -10,13 +10,13 @@ namespace dwcp::qemu {
 
 class SendBuffer {
  public:
+  using Clock = std::chrono::steady_clock;
+
   // Records a read from `socket`, our end. Does nothing more if QEMU's end is out of reach.
-  void Read(int socket, size_t bytes);
+  void Read(int socket, size_t bytes, Clock::time_point now = Clock::now());
   bool is_enlarged() const { return usual_bytes_ > 0; }
 
  private:
-  using Clock = std::chrono::steady_clock;
-
   void Resize(int socket, bool enlarges);
 
   std::optional<Clock::time_point> since_;
