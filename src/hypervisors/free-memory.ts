@@ -4,7 +4,7 @@
  */
 import { DwcpError } from '../util/errors.ts';
 import { formatBytes } from '../util/units.ts';
-import { availableBytes, hugePages, ownBytes, untouchedBytes } from './host-memory.ts';
+import { availableBytes, hugePages, untouchedBytes } from './host-memory.ts';
 import type { RamPart } from './vmm/ram-arguments.ts';
 
 let reservedBytes = 0;
@@ -27,9 +27,7 @@ export function reserveMemory(bytes: number): () => void {
  * host is overcommitted.
  */
 export function freeMemoryBytes(root: string = '/'): number {
-  // The part of a reservation that is in use has already been subtracted from `availableBytes`.
-  const unfilledBytes = Math.max(0, reservedBytes - ownBytes());
-  return availableBytes(root) - unfilledBytes - untouchedBytes(root);
+  return availableBytes(root) - reservedBytes - untouchedBytes(root);
 }
 
 /** The free, unreserved memory, including free huge pages. */

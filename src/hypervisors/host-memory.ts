@@ -67,11 +67,6 @@ function residentBytes(root: string, pid: number): number {
   return fieldsBytes(join(root, `proc/${pid}/status`), ['VmRSS']);
 }
 
-/** This process's anonymous resident memory. */
-export function ownBytes(): number {
-  return fieldsBytes('/proc/self/status', ['RssAnon']);
-}
-
 /** Sums fields that the kernel reports in kB, and returns bytes; 0 if the file is gone. */
 function fieldsBytes(path: string, fields: readonly string[]): number {
   const lines = textOf(path).split('\n');

@@ -119,7 +119,6 @@ test('what a migration is about to fill is no room, until it lets go of it', () 
   const reservedBytes = 100 * GIB - freeMemoryBytes(root);
   release();
   release();
-  // Memory that this process has already touched may be subtracted from the reservation.
-  assert.ok(reservedBytes > 49 * GIB && reservedBytes <= 50 * GIB);
+  assert.equal(reservedBytes, 50 * GIB);
   assert.equal(freeMemoryBytes(root), 100 * GIB);
 });
