@@ -193,9 +193,7 @@ class Replica {
       case 'status':
         return message.done(succeeded(this.#status(context)));
       case 'linkUp':
-        // Proposals that were sent while the link was down are lost.
-        if (this.#numbers.idOf(message.peer) === this.#leader) this.#proposals.sendAgain();
-        return this.#tellHosts([message.peer]);
+        return this.#linkUp(message.peer);
       case 'linkDown':
         return this.#linkDown(message.peer);
       case 'envelope':
@@ -257,6 +255,15 @@ class Replica {
     }
     if (!this.#transfer.begin(to, this.#phase === 'running', done)) return;
     this.#step({ type: 'transferLeadership', to: id });
+  }
+
+  #linkUp(peer: string): void {
+    const id = this.#numbers.idOf(peer);
+    // Proposals that were sent while the link was down are lost.
+    if (id === this.#leader) this.#proposals.sendAgain();
+    // The peer may have restarted, and would hear of a resting leader only after the rest.
+    if (id !== undefined && this.#phase === 'running') this.#step(WAKE);
+    this.#tellHosts([peer]);
   }
 
   #linkDown(peer: string): void {

@@ -249,8 +249,9 @@ class Follower {
     if ((hosts.numberOf(peer) ?? 0) <= own.number) return;
     if (!envelope.raftFollow) {
       const decoded = decodeRaft(envelope, { group, peer: 0, self: own.number });
-      if (decoded.ok && decoded.value?.type === 'proposals') this.#forward(decoded.value.proposals);
-      return;
+      if (!decoded.ok || decoded.value?.type !== 'proposals') return;
+      const { proposals } = decoded.value;
+      return proposals.length === 0 ? this.#wakeVoters() : this.#forward(proposals);
     }
     this.#feed ??= new ReplicaFeed(
       {
@@ -277,12 +278,15 @@ class Follower {
     this.#proposals.silentSince(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
     const isWaiting = this.#proposals.count > 0;
-    // Commands go straight to the leader. If it is silent, the voters may rest without noticing, and
-    // an empty relay wakes them.
-    if (isWaiting && this.#feeder !== null && this.#group !== null)
-      this.#options.send(this.#feeder, encodeProposals(this.#group, [], true));
+    if (isWaiting) this.#wakeVoters();
     const isCalm = !isWaiting && this.#heardUs >= nowUs - SILENT_US + ASK_EVERY_US;
     this.#tickLater(context, isCalm ? ASK_EVERY_US : TICK_US);
+  }
+
+  /** Commands go straight to the leader. If it is silent, the voters may rest without noticing. */
+  #wakeVoters(): void {
+    if (this.#feeder === null || this.#group === null) return;
+    this.#options.send(this.#feeder, encodeProposals(this.#group, [], true));
   }
 
   #tickLater(context: FollowerContext, periodUs: number): void {
