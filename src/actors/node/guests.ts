@@ -252,6 +252,8 @@ export class GuestTable {
       return { type: 'confirmedState', guest, runs: state.ok && state.value === 'running' };
     });
     context.effect(() => guest.state(read));
+    // That reading may take in a change, for which the next poll would then not look.
+    this.#look(guest, context);
   }
 
   /**
