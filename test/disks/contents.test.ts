@@ -44,6 +44,18 @@ test('a file is hashed once, and again after a write that keeps its size and tim
   assert.equal(await compareContent(other, content, soon()), 'different');
 });
 
+test('the kept samples of a shared file are dropped when it changes', async (t) => {
+  const file = sparse('sampled', 2 ** 10);
+  const later = Date.now() + 5_000;
+  t.mock.method(Date, 'now', () => later);
+  const before = (await readContent(file, true)) ?? assert.fail();
+  const { ctimeMs } = fs.statSync(file);
+  const fd = fs.openSync(file, 'r+');
+  while (fs.statSync(file).ctimeMs === ctimeMs) fs.writeSync(fd, 'x', 0);
+  fs.closeSync(fd);
+  assert.equal(await compareContent(file, before, soon()), 'different');
+});
+
 test('a huge shared file is not read, and only the very same file passes for it', async () => {
   const [huge, copy] = [sparse('huge', 2 ** 16), sparse('copy', 2 ** 16)];
   fs.utimesSync(copy, 1, 1);

@@ -16,7 +16,7 @@ import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.t
 import { remarkOnTaps } from '../../src/hypervisors/qemu/network/source-remarks.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
-import { type Link, vlansOf } from '../../src/hypervisors/vmm/host/iproute.ts';
+import { type Link, outputOf, query, vlansOf } from '../../src/hypervisors/vmm/host/iproute.ts';
 import { RemarkList, readRemarks, refusalOf } from '../../src/protocols/migration/remarks.ts';
 
 const MAC = '52:54:00:00:00:01';
@@ -119,6 +119,23 @@ test("a peer's description cannot smuggle arguments into ip", () => {
   ]) {
     assert.throws(() => attachmentsIn({ attachments: [bad] }), { code: 'ERR_DWCP_PROTOCOL' });
   }
+});
+
+test('commands that are read together share a shell, and each gets its own answer', async () => {
+  const hostile = `it's "$HOME"; \\0 \n* \`id\``;
+  const parent = (mark: string) => outputOf(['sh', '-c', 'echo $PPID', mark]);
+  const [first, echoed, missing, failed, silent, last] = await Promise.all([
+    parent('first'),
+    outputOf(['printf', '%s', hostile]),
+    outputOf(['/no/such/program']),
+    outputOf(['sh', '-c', 'echo half; exit 3']),
+    outputOf(['true']),
+    parent('last'),
+  ]);
+  assert.deepEqual([echoed, missing, failed, silent], [hostile, null, null, '']);
+  assert.equal(first, last);
+  assert.notEqual(Number(first), process.pid);
+  await assert.rejects(query('/no/such/program'), /cannot read .* ENOENT/);
 });
 
 test('backends without an id are numbered as QEMU creates them', () => {

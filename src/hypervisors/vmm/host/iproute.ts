@@ -97,12 +97,18 @@ export function iproute(...argv: readonly string[]): Promise<string> {
  * one shell, because each process that the agent starts blocks it for several milliseconds.
  */
 export async function outputOf(argv: readonly string[]): Promise<string | null> {
+  const output = await outputInBatch(argv);
+  // One command that hangs must not make the others count as failed.
+  return output === undefined ? run({ argv }).catch(() => null) : output;
+}
+
+/** Null if the command failed, and undefined if the shell did. */
+async function outputInBatch(argv: readonly string[]): Promise<string | null | undefined> {
   const line = argv.map(shellQuote).join(' ');
   const { lines, outputs } = currentBatch();
   lines.add(line);
   const shared = await outputs;
-  // One command that hangs must not make the others count as failed.
-  return shared === null ? run({ argv }).catch(() => null) : (shared.get(line) ?? null);
+  return shared === null ? undefined : (shared.get(line) ?? null);
 }
 
 function currentBatch(): Batch {
@@ -129,7 +135,7 @@ async function runInShell(lines: readonly string[]): Promise<ReadonlyMap<string,
 export async function query<T>(program: string, ...args: readonly string[]): Promise<readonly T[]> {
   const argv = [program, '-j', ...args];
   // A command that failed runs again by itself, to learn its complaint.
-  const text = (await outputOf(argv)) ?? (await iproute(...argv));
+  const text = (await outputInBatch(argv)) ?? (await iproute(...argv));
   return JSON.parse(text.trim() || '[]') as readonly T[];
 }
 
