@@ -11,6 +11,7 @@ import { dirname, join } from 'node:path';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { type Answer, listFolder, readFully, syncDirectory, writeFully } from './fs-calls.ts';
 import { codeOf, storageError } from './storage-error.ts';
 
 const NAME = /^(?!\.{1,2}(?:\/|$))[A-Za-z0-9._~-]+(?:\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+)?$/u;
@@ -20,8 +21,6 @@ const OPEN_FILES_MAX = 64;
  * bytes that do not exist.
  */
 const READ_BLINDLY_BYTES = 64 * 1024;
-
-type Answer<T> = (error: Error | null, value: T) => void;
 
 /** A queued write, with which the next `fdatasync` of the same file may be merged. */
 interface WaitingWrite {
@@ -340,67 +339,4 @@ function assertName(name: string): void {
 
 function byName(a: DiskFile, b: DiskFile): number {
   return a.name < b.name ? -1 : 1;
-}
-
-function readFully(fd: number, offset: number, length: number, answer: Answer<Uint8Array>): void {
-  const bytes = new Uint8Array(length);
-  const next = (at: number): void => {
-    if (at === length) return answer(null, bytes);
-    fs.read(fd, bytes, at, length - at, offset + at, (error, count) => {
-      if (error) return answer(error, bytes);
-      if (count === 0) return answer(null, bytes.slice(0, at));
-      next(at + count);
-    });
-  };
-  if (length > 0) next(0);
-  else process.nextTick(answer, null, bytes);
-}
-
-function writeFully(
-  fd: number,
-  offset: number,
-  bytes: Uint8Array,
-  from: number,
-  answer: (error: Error | null) => void,
-): void {
-  fs.write(fd, bytes, from, bytes.length - from, offset + from, (error, count) => {
-    if (error || from + count >= bytes.length) return answer(error);
-    writeFully(fd, offset, bytes, from + count, answer);
-  });
-}
-
-function syncDirectory(path: string, answer: (error: Error | null) => void): void {
-  fs.open(path, fs.constants.O_RDONLY, (error, fd) => {
-    if (error) return answer(error);
-    fs.fsync(fd, (failure) => {
-      fs.close(fd, () => {});
-      answer(failure);
-    });
-  });
-}
-
-function listFolder(
-  root: string,
-  folder: string,
-  answer: (error: Error | null, files: readonly DiskFile[], folders: readonly string[]) => void,
-): void {
-  fs.readdir(join(root, folder), { withFileTypes: true }, (error, entries) => {
-    if (error) return answer(codeOf(error) === 'ENOENT' ? null : error, [], []);
-    const files: DiskFile[] = [];
-    const names = entries.filter((entry) => entry.isFile()).map(({ name }) => name);
-    const next = (): void => {
-      const name = names.pop();
-      if (name === undefined) {
-        const below = entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name);
-        return answer(null, files, below);
-      }
-      fs.stat(join(root, folder, name), (failure, stats) => {
-        if (failure && codeOf(failure) !== 'ENOENT') return answer(failure, [], []);
-        const full = folder === '.' ? name : `${folder}/${name}`;
-        if (!failure) files.push({ name: full, size: stats.size });
-        next();
-      });
-    };
-    next();
-  });
 }

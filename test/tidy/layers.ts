@@ -47,6 +47,7 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
 /** The files that touch a real disk. The rest of `src/storage` also runs in simulations. */
 const REAL_STORAGE: ReadonlySet<string> = new Set([
   'src/storage/node-disk.ts',
+  'src/storage/fs-calls.ts',
   'src/storage/data-directory-lock.ts',
 ]);
 

@@ -29,7 +29,7 @@ import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
 import { ReplicaGuard } from './guard.ts';
 import { ReplicaMachine } from './machine.ts';
-import type { ReplicaMessage } from './messages.ts';
+import { FLUSH, type ReplicaMessage, TIMERS, WAKE } from './messages.ts';
 import { ReplicaNumbers } from './numbers.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS, REPLICA_TIMING, type ReplicaOptions } from './options.ts';
 import { ReplicaOutbox } from './outbox.ts';
@@ -53,12 +53,6 @@ const TICK_US = 50_000;
 const REFUSED_MAX = 64;
 /** The replica number used for a sender that is not a Raft member. No real host has it. */
 const NOBODY = 0;
-const FLUSH: ReplicaMessage = { type: 'flush' };
-const WAKE: Input = { type: 'wake' };
-const TIMERS = {
-  election: { type: 'timer', id: 'election' },
-  heartbeat: { type: 'timer', id: 'heartbeat' },
-} as const;
 
 /** Spawns a replica of `options.application`. Stopping the actor closes its log. */
 export function spawnReplica(spawner: Spawner, options: ReplicaOptions): ActorRef<ReplicaMessage> {

@@ -1,0 +1,75 @@
+/** The calls of `NodeDisk` that take several trips through Node's thread pool. */
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import type { DiskFile } from '../ports/disk.ts';
+import { codeOf } from './storage-error.ts';
+
+export type Answer<T> = (error: Error | null, value: T) => void;
+
+export function readFully(
+  fd: number,
+  offset: number,
+  length: number,
+  answer: Answer<Uint8Array>,
+): void {
+  const bytes = new Uint8Array(length);
+  const next = (at: number): void => {
+    if (at === length) return answer(null, bytes);
+    fs.read(fd, bytes, at, length - at, offset + at, (error, count) => {
+      if (error) return answer(error, bytes);
+      if (count === 0) return answer(null, bytes.slice(0, at));
+      next(at + count);
+    });
+  };
+  if (length > 0) next(0);
+  else process.nextTick(answer, null, bytes);
+}
+
+export function writeFully(
+  fd: number,
+  offset: number,
+  bytes: Uint8Array,
+  from: number,
+  answer: (error: Error | null) => void,
+): void {
+  fs.write(fd, bytes, from, bytes.length - from, offset + from, (error, count) => {
+    if (error || from + count >= bytes.length) return answer(error);
+    writeFully(fd, offset, bytes, from + count, answer);
+  });
+}
+
+export function syncDirectory(path: string, answer: (error: Error | null) => void): void {
+  fs.open(path, fs.constants.O_RDONLY, (error, fd) => {
+    if (error) return answer(error);
+    fs.fsync(fd, (failure) => {
+      fs.close(fd, () => {});
+      answer(failure);
+    });
+  });
+}
+
+export function listFolder(
+  root: string,
+  folder: string,
+  answer: (error: Error | null, files: readonly DiskFile[], folders: readonly string[]) => void,
+): void {
+  fs.readdir(join(root, folder), { withFileTypes: true }, (error, entries) => {
+    if (error) return answer(codeOf(error) === 'ENOENT' ? null : error, [], []);
+    const files: DiskFile[] = [];
+    const names = entries.filter((entry) => entry.isFile()).map(({ name }) => name);
+    const next = (): void => {
+      const name = names.pop();
+      if (name === undefined) {
+        const below = entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name);
+        return answer(null, files, below);
+      }
+      fs.stat(join(root, folder, name), (failure, stats) => {
+        if (failure && codeOf(failure) !== 'ENOENT') return answer(failure, [], []);
+        const full = folder === '.' ? name : `${folder}/${name}`;
+        if (!failure) files.push({ name: full, size: stats.size });
+        next();
+      });
+    };
+    next();
+  });
+}
