@@ -149,7 +149,6 @@ export function serverWitness(watch: ServerWatch): Witness {
   return {
     before: async () => {
       await watch.serves(TRANSACTIONS.asProof);
-      watch.stopSearching();
       await delay(SETTLE_MS);
       watch.reset();
     },
