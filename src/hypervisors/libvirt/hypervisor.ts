@@ -25,6 +25,7 @@ import { type AdmittedDomain, prepareDomain, refuseRunning } from './incoming.ts
 import { changeNote, endJob } from './job.ts';
 import { confirmingMetadata } from './metadata.ts';
 import { DomainOrphans } from './orphans.ts';
+import { QEMU_DOWNTIME_LIMIT_MS } from './outgoing.ts';
 import { acceptSnapshots } from './snapshots.ts';
 
 export interface AttachOptions {
@@ -68,11 +69,7 @@ export class LibvirtHypervisor implements Hypervisor {
     // The note may tell of a migration that has to be completed or undone.
     const problem = this.#host.notes.problemWith(reference.name);
     if (problem) return this.#host.later(() => done(failed(problem)));
-    // Writing the note tells the hook of the shared disks, which an older agent has not done. It also
-    // replaces a damaged one that the operator has deleted.
-    const { sharedDisks = [], pid } = domain.note;
-    if (sharedDisks.length > 0 || pid === undefined)
-      attempt(() => domain.changeNote({ pid: pid ?? reference.pid }));
+    attempt(() => rewriteNote(domain));
     this.#host.later(() => done(succeeded(new DomainGuest(domain))));
   }
 
@@ -168,4 +165,19 @@ export class LibvirtHypervisor implements Hypervisor {
     };
     return { live: admit(xml), definition: admit(definition) };
   }
+}
+
+/**
+ * Writing the note tells the hook of the shared disks, which an older agent has not done. It also
+ * replaces a damaged one that the operator has deleted. That one may have told of a migration whose
+ * settings QEMU still has, so the new one assumes a migration, which is undone once the VM runs.
+ */
+function rewriteNote(domain: Domain): void {
+  const { sharedDisks = [], pid, incoming, outgoing } = domain.note;
+  if (pid === undefined && (incoming ?? outgoing) === undefined) {
+    const downtimeLimitMs = QEMU_DOWNTIME_LIMIT_MS;
+    const assumed = { wasRunning: false, downtimeLimitMs, isAssumed: true } as const;
+    domain.changeNote({ pid: domain.pid, outgoing: assumed });
+  } else if (pid === undefined || sharedDisks.length > 0)
+    domain.changeNote({ pid: pid ?? domain.pid });
 }

@@ -41,7 +41,7 @@ import { Job } from './job.ts';
 import { SOURCE_FLAGS } from './removal.ts';
 import { areDescribed, readSnapshots, setSnapshotsAside } from './snapshots.ts';
 
-const QEMU_DOWNTIME_LIMIT_MS = 300;
+export const QEMU_DOWNTIME_LIMIT_MS = 300;
 /** How much downtime SPICE viewers may add. A slower one has to connect again. */
 const VIEWERS_WITHIN_US = 500_000;
 const VIEWERS_POLL_MS = 5;

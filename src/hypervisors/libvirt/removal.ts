@@ -33,6 +33,7 @@ export function* remove(domain: Domain): Steps<void> {
   const { host, id } = domain;
   const { incoming, outgoing } = domain.note;
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
+  const isSource = !isArriving && outgoing !== undefined && !outgoing.isAssumed;
   // The other host has the snapshots then.
   const isCopy = isArriving || domain.isFrozen();
   if (domain.process.isAlive()) yield* endQemu(domain, isArriving);
@@ -40,8 +41,7 @@ export function* remove(domain: Domain): Steps<void> {
   if (host.findQemu(id.name) === null) {
     if (isCopy) host.snapshots.remove(id.uuid);
     yield* endJob(host, id.name, domain.job);
-    if (isArriving || outgoing === undefined || (yield* undefine(domain)))
-      host.notes.remove(id.name);
+    if (!isSource || (yield* undefine(domain))) host.notes.remove(id.name);
   }
   domain.detach();
 }

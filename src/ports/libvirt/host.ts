@@ -100,6 +100,8 @@ export interface OutgoingNote {
   readonly wasRunning: boolean;
   /** QEMU's `downtime-limit` before the migration. */
   readonly downtimeLimitMs: number;
+  /** The note replaces a lost one, so there may have been no migration. */
+  readonly isAssumed?: true;
 }
 
 export interface IncomingNote {

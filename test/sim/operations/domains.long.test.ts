@@ -204,6 +204,27 @@ describe('a domain in the scenario operations', () => {
     proves(story, /x-ignore-shared on/, [SimConnection.prototype, 'qmp', leavesOn]);
   });
 
+  it('has x-ignore-shared off again although its record of the migration was lost', () => {
+    const story: Story = function* (scene) {
+      const { site, op, vm, owner } = scene;
+      const { records } = storageOf(owner);
+      const path = `${dataDirOf(owner)}/domains/${vm.name}.json`;
+      yield* migration('perform', () => {
+        site.machine(owner).stopAgent(500_000);
+        records.texts.set(path, '');
+      })(scene);
+      yield* op.sleep(5);
+      site.libvirt?.killKeepers(owner);
+      records.remove(path);
+      yield* op.sleep(10);
+    };
+    const assumesNothing = (changeNote: Domain['changeNote']): Domain['changeNote'] =>
+      function (this: Domain, change) {
+        changeNote.call(this, change.outgoing?.isAssumed ? { pid: this.pid } : change);
+      };
+    proves(story, /x-ignore-shared on/, [Domain.prototype, 'changeNote', assumesNothing]);
+  });
+
   it('stays on its source if it starts a nested guest, and then migrates by the stream', () => {
     const story: Story = function* ({ op, vm, owner, other }) {
       for (const expected of [owner, other]) {
