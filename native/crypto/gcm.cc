@@ -3,6 +3,7 @@
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
@@ -21,23 +22,28 @@ void Require(bool is_done) {
   std::abort();
 }
 
-// The copy stays in the nearest cache, and the slow stores into `data` overlap with the cipher.
-// `before` is the frame's length so far. A call that ends inside a block is a tenth slower, so each
-// page's last bytes wait for the next page.
-void UpdateFromPages(GcmCipher* cipher, const SealPart& part, size_t before) {
-  constexpr size_t kBlockBytes = 16, kLineBytes = 64, kPrefetchedBytes = 1024;
-  alignas(kLineBytes) uint8_t scratch[kLineBytes + kPageBytes];
-  uint8_t* const copy = scratch + kLineBytes;
-  const size_t count = part.size / kPageBytes, odd = before % kBlockBytes;
+// The copy stays in the nearest cache. The next page is fetched while the cipher runs, in halves,
+// because the processor can wait for only so many cache lines at once.
+void UpdateFromCopies(GcmCipher* cipher, const SealPart& part) {
+  constexpr size_t kLineBytes = 64, kHalfBytes = kPageBytes / 2;
+  constexpr int kIntoSecondCache = 2;
+  alignas(kLineBytes) uint8_t copy[kPageBytes];
+  const size_t count = part.size / kPageBytes;
   for (size_t i = 0; i < count; i++) {
-    const size_t waited = i > 0 ? odd : 0, waits = i + 1 < count ? odd : 0;
-    std::memcpy(copy - waited, copy + kPageBytes - waited, waited);
     std::memcpy(copy, part.pages[i], kPageBytes);
-    for (size_t at = 0; i + 1 < count && at < kPrefetchedBytes; at += kLineBytes)
-      __builtin_prefetch(part.pages[i + 1] + at);
-    Require(cipher->Update(copy - waited, part.data + i * kPageBytes - waited,
-                           waited + kPageBytes - waits));
+    const uint8_t* const next = part.pages[std::min(i + 1, count - 1)];
+    for (size_t half = 0; half < kPageBytes; half += kHalfBytes) {
+      for (size_t at = half; at < half + kHalfBytes; at += kLineBytes)
+        __builtin_prefetch(next + at, 0, kIntoSecondCache);
+      Require(cipher->Update(copy + half, part.data + i * kPageBytes + half, kHalfBytes));
+    }
   }
+}
+
+void UpdateFromPages(GcmCipher* cipher, const SealPart& part) {
+  if (part.may_pages_change) return UpdateFromCopies(cipher, part);
+  for (size_t i = 0; i < part.size / kPageBytes; i++)
+    Require(cipher->Update(part.pages[i], part.data + i * kPageBytes, kPageBytes));
 }
 
 }  // namespace
@@ -57,11 +63,10 @@ void GcmContext::SetKey(const SealKey& key, bool for_sealing) {
 void GcmContext::Run(const uint8_t* nonce, const SealPart& associated, const SealPart* parts,
                      size_t count) {
   Require(cipher_->Begin(nonce, associated.data, associated.size));
-  size_t before = 0;
-  for (const SealPart* part = parts; part < parts + count; before += part++->size) {
+  for (const SealPart* part = parts; part < parts + count; part++) {
     if (part->size == 0) continue;
     if (part->pages != nullptr) {
-      UpdateFromPages(cipher_.get(), *part, before);
+      UpdateFromPages(cipher_.get(), *part);
     } else {
       Require(cipher_->Update(part->from ? part->from : part->data, part->data, part->size));
     }

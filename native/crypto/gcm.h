@@ -27,9 +27,11 @@ struct SealPart {
   // If set, the input is read from here, and `data` only takes the output. The two must not
   // overlap, and the input must not change meanwhile.
   const uint8_t* from = nullptr;
-  // If set, the input is these pages, and `data` only takes the output. They may change meanwhile,
-  // because the cipher reads a private copy of each.
+  // If set, the input is these pages, and `data` only takes the output. That is fastest if the
+  // parts before this one fill whole blocks of 16 bytes.
   const uint8_t* const* pages = nullptr;
+  // If so, the cipher reads a private copy of each page.
+  bool may_pages_change = true;
 };
 
 class GcmCipher;

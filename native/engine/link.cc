@@ -278,14 +278,20 @@ bool Link::MayPull() {
                      [](const auto& sender) { return sender->MayPull(); });
 }
 
+// A worker that is woken in vain takes the engine's lock from the I/O threads.
+void Link::KickEncoders() {
+  const auto encodes_ahead = [](const auto& sender) { return sender->EncodesAhead(); };
+  if (std::any_of(senders_.begin(), senders_.end(), encodes_ahead)) engine_->KickEncoders();
+}
+
 void Link::Kick() {
-  engine_->KickEncoders();
+  KickEncoders();
   if (!MayPull()) return;
   for (Stream* stream : streams_) stream->Arm();
 }
 
 void Link::KickOne() {
-  engine_->KickEncoders();
+  KickEncoders();
   if (!MayPull() || streams_.empty()) return;
   if (BindsOne()) streams_.front()->Arm();
   for (size_t tried = 0; tried < streams_.size(); tried++) {

@@ -186,6 +186,8 @@ class Link {
   void Fail(const std::string& code, const std::string& message);
 
  private:
+  void KickEncoders();
+
   Engine* engine_;
   int id_;
   uint64_t window_bytes_;

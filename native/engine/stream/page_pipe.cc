@@ -26,7 +26,7 @@ void PagePipe::Close() {
   }
 }
 
-ssize_t PagePipe::Send(int socket, iovec* parts, int count) {
+ssize_t PagePipe::Send(int socket, iovec* parts, int count, size_t frame_bytes) {
   if (held_bytes_ == 0 && !copies_) {
     const ssize_t taken =
         Open() ? vmsplice(ends_[1], parts, static_cast<size_t>(count), SPLICE_F_NONBLOCK) : -1;
@@ -43,8 +43,9 @@ ssize_t PagePipe::Send(int socket, iovec* parts, int count) {
     message.msg_iovlen = static_cast<size_t>(count);
     return sendmsg(socket, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
   }
+  const unsigned flags = SPLICE_F_NONBLOCK | (held_bytes_ < frame_bytes ? SPLICE_F_MORE : 0);
   // Unlike sendmsg, splice cannot suppress SIGPIPE. Node ignores that signal.
-  const ssize_t sent = splice(ends_[0], nullptr, socket, nullptr, held_bytes_, SPLICE_F_NONBLOCK);
+  const ssize_t sent = splice(ends_[0], nullptr, socket, nullptr, held_bytes_, flags);
   if (sent > 0) held_bytes_ -= static_cast<size_t>(sent);
   return sent;
 }

@@ -15,7 +15,8 @@ class PagePipe {
 
   // Works like a non-blocking writev, but the next call must begin with the first byte that this
   // one did not send. Where the system allows no pipe or no vmsplice, the kernel copies instead.
-  ssize_t Send(int socket, iovec* parts, int count);
+  // `frame_bytes` is all that is left of the frame. Until its end, TCP sends only full segments.
+  ssize_t Send(int socket, iovec* parts, int count, size_t frame_bytes);
   void Close();
 
  private:

@@ -472,7 +472,8 @@ ssize_t Stream::SendFrame() {
   } else {
     parts[message.msg_iovlen++] = {out_.data() + out_offset_, out_bytes_ - out_offset_};
   }
-  return Transfer([&] { return sendmsg(fd(), &message, MSG_NOSIGNAL | MSG_DONTWAIT); });
+  const int more = tx_ != nullptr && tx_->follows != nullptr ? MSG_MORE : 0;
+  return Transfer([&] { return sendmsg(fd(), &message, MSG_NOSIGNAL | MSG_DONTWAIT | more); });
 }
 
 void Stream::Write() {

@@ -13,7 +13,7 @@ namespace dwcp {
 ssize_t Stream::SendFollowingPages() {
   PageRuns runs(*tx_->follows, tx_->map(), tx_->map_entries(), tx_offset_ - tx_->frame_bytes());
   Engine::Outside outside(engine_);
-  return pipe_.Send(fd(), runs.parts, runs.count);
+  return pipe_.Send(fd(), runs.parts, runs.count, tx_->wire_bytes() - tx_offset_);
 }
 
 bool Stream::IsSentByReference(const Buffer& chunk) {
@@ -31,7 +31,7 @@ ssize_t Stream::SendByReference() {
   message.msg_iov = parts;
   message.msg_iovlen = static_cast<size_t>(payload > 0 ? payload : 1);
   Engine::Outside outside(engine_);
-  if (payload == 0) return pipe_.Send(fd(), parts, 1);
+  if (payload == 0) return pipe_.Send(fd(), parts, 1, tx_->frame_bytes() - tx_offset_);
   return sendmsg(fd(), &message, MSG_NOSIGNAL | MSG_DONTWAIT | (payload > 0 ? MSG_MORE : 0));
 }
 

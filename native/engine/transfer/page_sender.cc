@@ -26,6 +26,7 @@ constexpr uint64_t kSpreadPagesMin = 8;
 // Shorter runs occur in any memory, and reacting to them would shrink chunks that do compress.
 constexpr uint8_t kRandomChunks = 4;
 constexpr size_t kEarlyRefusalsMax = 1024;
+constexpr uint64_t kPagesAhead = 8;
 
 // The page after the last one of the set, found by bisection. 0 for an empty set.
 uint64_t EndOf(const PageSet& pages) {
@@ -136,6 +137,8 @@ PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
 uint64_t PageSender::Advance(const Share& share, uint64_t page) const {
   const uint64_t next = share.After(page);
   if (next < share.end && next != page + 1) PrefetchPage(PageBytes(next));
+  // The test for a zero page mostly reads one cache line, and would wait for each.
+  if (next + kPagesAhead < share.end) __builtin_prefetch(PageBytes(next + kPagesAhead));
   return next;
 }
 
@@ -211,6 +214,8 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
     }
     buffer->payload_bytes = buffer->raw_bytes = built.whole * kPageBytes;
     buffer->page_count = built.pages() + unchanged;
+    buffer->may_sources_change = queue_ == nullptr;
+    if (buffer->holds == Holds::kCiphertext) map.MakeEven();
     Seal(buffer, seq, FrameType::kChunkPages, map.count(), 0, page_crcs, link_->keys());
   }
   core_.Built(seq, buffer->frame_bytes());

@@ -118,6 +118,7 @@ struct Buffer {
   Holds holds;
   // The pages that Seal encrypts into a `kCiphertext` payload.
   std::vector<const uint8_t*> sources;
+  bool may_sources_change = true;
   uint8_t* payload = nullptr;
   size_t capacity = 0;
   uint32_t meta_bytes = 0;  // header and map
@@ -142,7 +143,8 @@ struct Buffer {
  private:
   std::array<SealPart, 2> Body() {
     return {{{meta + kHeaderBytes, meta_bytes - kHeaderBytes},
-             {payload, payload_bytes, nullptr, sources.empty() ? nullptr : sources.data()}}};
+             {payload, payload_bytes, nullptr, sources.empty() ? nullptr : sources.data(),
+              may_sources_change}}};
   }
   void Encrypt() { sealer->SealChunk({meta, kHeaderBytes}, Body().data(), 2, nonce, seal_tag); }
   void MoveToHeap() {

@@ -100,12 +100,12 @@ class Sender {
   // Returns all buffers to the pool. A buffer that a stream is still sending is returned
   // afterwards.
   void Drop();
+  // Whether encode workers build the chunks, so that Pull only takes finished ones.
+  virtual bool EncodesAhead() const { return false; }
 
  protected:
   friend class Engine;
   virtual bool HasWork() = 0;
-  // Whether encode workers build the chunks, so that Pull only takes finished ones.
-  virtual bool EncodesAhead() const { return false; }
   virtual void Heard(const AckState&) {}
   // Converts a zero-copy chunk into an ordinary one for retransmission. Releases the lock
   // meanwhile.
@@ -304,7 +304,8 @@ class PageReceiver final : public Receiver {
  private:
   // Several threads write chunks at once. A thread holds a page's striped lock from the version
   // check until the last byte is written, so that an older chunk cannot overwrite a newer one.
-  static constexpr uint64_t kStripePages = 256;
+  // A lock covers a huge page, because two threads that touch a new one at once both clear one.
+  static constexpr uint64_t kStripePages = 512;
   static constexpr size_t kStripes = 64;
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
   std::mutex& StripeOfRun(uint64_t first, uint64_t end);
