@@ -281,11 +281,12 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const std::shared_ptr<Baselines> baselines = baselines_;
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
                          references_ != nullptr ? references_->index() : nullptr);
+  const uint64_t backlog = backlog_bytes();
   // Encoders that are faster than the link would have gained a lead by now.
-  if (2 * backlog_bytes() > chooser.lead_bytes()) chunks_in_a_row_ = 0;
+  if (2 * backlog > chooser.lead_bytes()) chunks_in_a_row_ = 0;
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max()) chooser.Steer(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
-  const CodecTrial trial = chooser.Next(backlog_bytes());
+  const CodecTrial trial = chooser.Next(backlog);
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
