@@ -71,7 +71,8 @@ std::optional<PageSet> PageQueue::Take(uint64_t last_sequence) {
     last_sequence_ = last_sequence;
     return std::nullopt;
   }
-  PageSet batch = PageSet::Of(page_count_, waiting_);
+  PageSet batch(page_count_);
+  for (const uint32_t page : waiting_) batch.Add(page);
   waiting_.clear();
   taken_at_ = std::chrono::steady_clock::now();
   batch_buffers_.push_back(std::exchange(waiting_buffers_, 0));

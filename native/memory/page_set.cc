@@ -4,56 +4,78 @@
 
 namespace dwcp {
 
-PageSet PageSet::Of(uint64_t page_count, const std::vector<uint32_t>& pages) {
-  PageSet set(0);
-  set.page_count_ = page_count;
-  if (pages.empty()) return set;
-  const auto [lowest, highest] = std::minmax_element(pages.begin(), pages.end());
-  set.first_word_ = *lowest / 64;
-  set.words_.resize(*highest / 64 - set.first_word_ + 1);
-  for (const uint32_t page : pages) set.Add(page - set.first_word_ * 64);
-  return set;
+void PageSet::Cover(uint64_t block) {
+  if (blocks_.empty()) first_block_ = block;
+  if (block < first_block_) {
+    blocks_.insert(blocks_.begin(), first_block_ - block, Block());
+    first_block_ = block;
+  }
+  if (block >= end_block()) blocks_.resize(block - first_block_ + 1);
+}
+
+uint64_t* PageSet::Make(uint64_t block) {
+  Cover(block);
+  Block& words = blocks_[block - first_block_];
+  if (words.empty()) words.resize(kBlockWords);
+  return words.data();
+}
+
+void PageSet::ShareBetweenThreads() {
+  Cover(0);
+  Cover(page_count_ / kBlockPages);
 }
 
 void PageSet::AddRange(uint64_t first, uint64_t count) {
-  uint64_t page = first;
-  const uint64_t end = first + count;
-  while (page < end && page % 64 != 0) Add(page++);
-  while (page + 64 <= end) {
-    words_[page / 64] = ~uint64_t{0};
-    page += 64;
+  for (const uint64_t end = first + count; first < end;) {
+    const uint64_t bits = std::min(end - first, 64 - first % 64);
+    Make(first / kBlockPages)[WordOf(first)] |= ~uint64_t{0} >> (64 - bits) << (first % 64);
+    first += bits;
   }
-  while (page < end) Add(page++);
 }
 
-void PageSet::Clear() { std::fill(words_.begin(), words_.end(), 0); }
-
 void PageSet::Union(const PageSet& other) {
-  const size_t count = std::min(words_.size(), other.words_.size());
-  for (size_t i = 0; i < count; i++) words_[i] |= other.words_[i];
+  for (uint64_t block = other.first_block_; block < other.end_block(); block++) {
+    const uint64_t* added = other.Find(block);
+    if (added == nullptr) continue;
+    uint64_t* words = Make(block);
+    for (uint64_t i = 0; i < kBlockWords; i++) words[i] |= added[i];
+  }
 }
 
 void PageSet::Subtract(const PageSet& other) {
-  const size_t count = std::min(words_.size(), other.words_.size());
-  for (size_t i = 0; i < count; i++) words_[i] &= ~other.words_[i];
+  for (uint64_t block = other.first_block_; block < other.end_block(); block++) {
+    const uint64_t* removed = other.Find(block);
+    if (removed == nullptr || Find(block) == nullptr) continue;
+    uint64_t* words = Make(block);
+    uint64_t left = 0;
+    for (uint64_t i = 0; i < kBlockWords; i++) left |= words[i] &= ~removed[i];
+    if (left == 0) blocks_[block - first_block_] = Block();
+  }
 }
 
 uint64_t PageSet::Size() const {
   uint64_t size = 0;
-  for (uint64_t word : words_) size += static_cast<uint64_t>(__builtin_popcountll(word));
+  for (const Block& words : blocks_) {
+    for (const uint64_t word : words) {
+      if (word != 0) size += static_cast<uint64_t>(__builtin_popcountll(word));
+    }
+  }
   return size;
 }
 
 uint64_t PageSet::Next(uint64_t from) const {
-  from = std::max(from, first_word_ * 64);
-  size_t index = from / 64 - first_word_;
-  if (from >= page_count_ || index >= words_.size()) return page_count_;
-  uint64_t word = words_[index] & (~uint64_t{0} << (from % 64));
-  while (word == 0) {
-    if (++index == words_.size()) return page_count_;
-    word = words_[index];
+  from = std::max(from, first_block_ * kBlockPages);
+  while (from / kBlockPages < end_block()) {
+    const uint64_t start = from - from % kBlockPages;
+    if (const uint64_t* words = Find(from / kBlockPages)) {
+      uint64_t index = WordOf(from);
+      uint64_t word = words[index] & ~(BitOf(from) - 1);
+      while (word == 0 && ++index < kBlockWords) word = words[index];
+      if (word != 0) return start + index * 64 + static_cast<uint64_t>(__builtin_ctzll(word));
+    }
+    from = start + kBlockPages;
   }
-  return (first_word_ + index) * 64 + static_cast<uint64_t>(__builtin_ctzll(word));
+  return page_count_;
 }
 
 }  // namespace dwcp

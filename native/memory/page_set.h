@@ -1,4 +1,6 @@
-// A set of a region's pages, stored as a bitmap.
+// A set of a region's pages. It is a bitmap in blocks, and a block exists only once one of its
+// pages was added. So a set costs memory and time for its pages, and not for the size of its
+// region.
 #pragma once
 #include <cstdint>
 #include <vector>
@@ -7,32 +9,49 @@ namespace dwcp {
 
 class PageSet {
  public:
-  explicit PageSet(uint64_t page_count) : page_count_(page_count), words_((page_count + 63) / 64) {}
+  static constexpr uint64_t kBlockPages = 1 << 14;
 
-  // A set that takes memory and time only for the range in which `pages` lie. It may be queried,
-  // but not changed or combined with another.
-  static PageSet Of(uint64_t page_count, const std::vector<uint32_t>& pages);
+  explicit PageSet(uint64_t page_count) : page_count_(page_count) {}
 
   uint64_t page_count() const { return page_count_; }
   bool Has(uint64_t page) const {
-    const uint64_t word = page / 64 - first_word_;
-    return word < words_.size() && (words_[word] >> (page % 64)) & 1;
+    const uint64_t* words = Find(page / kBlockPages);
+    return words != nullptr && (words[WordOf(page)] & BitOf(page)) != 0;
   }
-  void Add(uint64_t page) { words_[page / 64] |= uint64_t{1} << (page % 64); }
-  void Remove(uint64_t page) { words_[page / 64] &= ~(uint64_t{1} << (page % 64)); }
+  void Add(uint64_t page) { Make(page / kBlockPages)[WordOf(page)] |= BitOf(page); }
+  void Remove(uint64_t page) {
+    if (Has(page)) Make(page / kBlockPages)[WordOf(page)] &= ~BitOf(page);
+  }
   void AddRange(uint64_t first, uint64_t count);
   void AddAll() { AddRange(0, page_count_); }
-  void Clear();
+  void Clear() { blocks_ = std::vector<Block>(); }
   void Union(const PageSet& other);
   void Subtract(const PageSet& other);
   uint64_t Size() const;
   // First page at or after `from` that is in the set, or page_count() when there is none.
   uint64_t Next(uint64_t from) const;
+  // From now until Clear, threads may change different blocks at the same time.
+  void ShareBetweenThreads();
 
  private:
+  using Block = std::vector<uint64_t>;  // empty, or kBlockWords words
+  static constexpr uint64_t kBlockWords = kBlockPages / 64;
+  static uint64_t WordOf(uint64_t page) { return page % kBlockPages / 64; }
+  static uint64_t BitOf(uint64_t page) { return uint64_t{1} << (page % 64); }
+
+  uint64_t end_block() const { return first_block_ + blocks_.size(); }
+  // Null if the block does not exist.
+  const uint64_t* Find(uint64_t block) const {
+    const uint64_t index = block - first_block_;
+    return index < blocks_.size() && !blocks_[index].empty() ? blocks_[index].data() : nullptr;
+  }
+  uint64_t* Make(uint64_t block);
+  // Extends `blocks_` to have a place for this block.
+  void Cover(uint64_t block);
+
   uint64_t page_count_;
-  uint64_t first_word_ = 0;  // the words before it are zero, and are not stored
-  std::vector<uint64_t> words_;
+  uint64_t first_block_ = 0;  // the number of the first of `blocks_`
+  std::vector<Block> blocks_;
 };
 
 }  // namespace dwcp

@@ -23,26 +23,41 @@ class PageTable {
   uint64_t size() const { return size_; }
   // For a hash table. Its first uses would otherwise each wait for two page faults.
   void ExpectRandomAccess() {
-    constexpr uintptr_t kPageMask = 4095;
-    const uintptr_t start = reinterpret_cast<uintptr_t>(values_.get()) & ~kPageMask;
-    if (size_ * sizeof(T) >= kHugePageBytes)
-      (void)madvise(reinterpret_cast<void*>(start), size_ * sizeof(T), MADV_HUGEPAGE);
+    const size_t bytes = values_.get_deleter().mapped_bytes;
+    if (bytes > 0) (void)madvise(values_.get(), bytes, MADV_HUGEPAGE);
   }
-  void Clear() { values_.reset(Zeros(size_)); }
+  void Clear() { values_ = Zeros(size_); }
 
  private:
-  static constexpr size_t kHugePageBytes = 2 << 20;
+  static constexpr size_t kMappedBytesMin = 2 << 20;
   struct Free {
-    void operator()(T* values) const { std::free(values); }
+    size_t mapped_bytes;  // 0 for a table on the heap
+    void operator()(T* values) const {
+      if (mapped_bytes == 0) return std::free(values);
+      munmap(values, mapped_bytes);
+    }
   };
-  static T* Zeros(uint64_t count) {
-    void* values = std::calloc(count + 1, sizeof(T));
-    if (values == nullptr) throw std::bad_alloc();
-    return static_cast<T*>(values);
+  using Values = std::unique_ptr<T[], Free>;
+
+  // The kernel would count a large table on the heap in full, and then refuse to fork the process.
+  static Values Zeros(uint64_t count) {
+    const size_t bytes = count * sizeof(T);
+    if (bytes < kMappedBytesMin) {
+      void* values = std::calloc(count + 1, sizeof(T));
+      if (values == nullptr) throw std::bad_alloc();
+      return Values(static_cast<T*>(values), Free{0});
+    }
+    void* values = mmap(nullptr, bytes, PROT_READ | PROT_WRITE,
+                        MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (values == MAP_FAILED) throw std::bad_alloc();
+    (void)madvise(values, bytes, MADV_DONTFORK);
+    // With huge pages, each scattered entry would cost 2 MiB.
+    (void)madvise(values, bytes, MADV_NOHUGEPAGE);
+    return Values(static_cast<T*>(values), Free{bytes});
   }
 
   uint64_t size_;
-  std::unique_ptr<T[], Free> values_;
+  Values values_;
 };
 
 }  // namespace dwcp

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
+import fc from 'fast-check';
 import {
   createPageSet,
   createRegion,
@@ -78,6 +79,41 @@ test('a page set counts what was added once', () => {
   set.clear();
   assert.equal(set.size(), 0);
   assert.throws(() => set.add(1000), RangeError);
+});
+
+test('page sets agree with plain sets, across their blocks and in any order', () => {
+  const BLOCK_PAGES = 2 ** 14;
+  const page = fc
+    .tuple(fc.constantFrom(1, 2, 3, 70, 4000), fc.integer({ min: -65, max: 65 }))
+    .map(([block, offset]) => block * BLOCK_PAGES + offset);
+  const step = fc.tuple(fc.constantFrom('include', 'exclude'), fc.array(page));
+  fc.assert(
+    fc.property(fc.array(step), (steps) => {
+      const set = createPageSet(2 ** 31);
+      const model = new Set<number>();
+      for (const [change, pages] of steps) {
+        const other = createPageSet(2 ** 31);
+        for (const each of pages) other.add(each);
+        set[change](other);
+        for (const each of pages) model[change === 'include' ? 'add' : 'delete'](each);
+        assert.equal(set.size(), model.size);
+      }
+      for (const each of steps.flatMap(([, pages]) => pages)) {
+        assert.equal(set.has(each), model.has(each));
+      }
+    }),
+  );
+});
+
+test('page sets of a disk of 8 TiB take memory for their pages only', () => {
+  const before = process.memoryUsage.rss();
+  const sets = Array.from({ length: 8 }, (_, index) => {
+    const set = createPageSet(2 ** 31);
+    set.add(index * 2 ** 28);
+    return set;
+  });
+  assert.ok(process.memoryUsage.rss() - before < 64 * 2 ** 20);
+  assert.ok(sets.every((set) => set.size() === 1));
 });
 
 test('a mapped region is the same memory as the region it was made from', () => {

@@ -8,7 +8,7 @@ constexpr napi_type_tag kTag = {0x6477637070616765, 0x7365740000000001};
 
 uint64_t PageCountArgument(const Napi::CallbackInfo& info) {
   const double count = info[0].As<Napi::Number>().DoubleValue();
-  // 2^36 pages are 256 TiB: more is a caller's mistake, and a bitmap too large to allocate.
+  // 2^36 pages are 256 TiB: more is a caller's mistake.
   if (!(count >= 1 && count <= 68719476736.0)) {
     throw Napi::RangeError::New(info.Env(), "a page set covers 1 to 2^36 pages");
   }

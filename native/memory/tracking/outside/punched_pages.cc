@@ -21,8 +21,8 @@ namespace {
 // MADV_POPULATE_READ, since Linux 5.14.
 constexpr int kPopulateRead = 22;
 constexpr uint64_t kPagesPerLook = 512;
-// 64 MiB. A multiple of 64 pages, so that no two threads share a word of a PageSet.
-constexpr uint64_t kPagesPerSlice = 16384;
+// No two threads may share a block of a PageSet.
+constexpr uint64_t kPagesPerSlice = PageSet::kBlockPages;
 constexpr uint64_t kThreadsMax = 8;
 
 [[noreturn]] void Refused(const char* step) {
@@ -76,6 +76,7 @@ void PunchedPages::WatchAll() {
   // Until Isolate runs, a fault also maps neighbouring pages (fault-around). That is much faster,
   // and harmless now, because no page has been sent yet.
   const uint64_t end = watched_.page_count();
+  watched_.ShareBetweenThreads();
   std::atomic<uint64_t> next{0};
   const auto watch_slices = [&] {
     for (uint64_t first; (first = next.fetch_add(kPagesPerSlice)) < end;) {

@@ -17,10 +17,7 @@ import { complete } from '../../../../util/promised.ts';
 import { PageBatches } from './page-batches.ts';
 import { SurveyReceiver } from './survey.ts';
 
-/**
- * The bytes read per batch. Each batch needs a bitmap with one bit per page of the whole disk, so a
- * larger disk gets larger batches to offset that cost.
- */
+/** The bytes read per batch. A larger disk gets larger batches, which keep a long link busy. */
 const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perDiskByte: 1 / 4096 };
 
 export class NbdReader implements DiskReader {
