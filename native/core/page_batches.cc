@@ -9,17 +9,15 @@ namespace dwcp {
 void PageBatches::Add(const PageSet& pages, uint64_t share_pages, uint64_t last_seq) {
   DWCP_CHECK(pages.page_count() == page_count_, "a batch has the size of its sender's region");
   DWCP_CHECK(!full(), "the batch queue is not full");
-  const uint64_t size = pages.Size();
-  pending_pages_ += size;
+  pending_pages_ += pages.Size();
   batches_.emplace_back(pages, share_pages);
-  if (size == 0 && staged_ + 1 == batches_.size()) FinishStaging(last_seq);
+  FinishStaging(last_seq);
 }
 
-// Marks the current batch as fully assigned to chunks, and also any empty batches that follow it.
+// Marks batches as fully assigned to chunks, in their order.
 void PageBatches::FinishStaging(uint64_t last_seq) {
-  do {
+  while (staged_ < batches_.size() && batches_[staged_].is_built())
     batches_[staged_++].last_seq = last_seq;
-  } while (staged_ < batches_.size() && batches_[staged_].pages.Size() == 0);
 }
 
 PageBatches::Batch* PageBatches::Next() {
@@ -31,8 +29,15 @@ PageBatches::Batch* PageBatches::Next() {
   // Do not start the next batch of pages while zero-copy RDMA writes of an earlier batch are in
   // flight. Both batches may contain the same page, and the older write could arrive last.
   if (staged_ > 0 && direct_chunks_ > 0) return nullptr;
-  if (staged_ == batches_.size() || batches_[staged_].handed_out()) return nullptr;
-  return &batches_[staged_];
+  // A batch need not wait for the last chunks of earlier ones if it lies beyond their pages, as in
+  // the first round. Otherwise all threads but one would idle at the end of every batch.
+  uint64_t earlier_end = 0;
+  for (size_t i = staged_; i < batches_.size() && batches_[i].first >= earlier_end; i++) {
+    if (!batches_[i].handed_out()) return &batches_[i];
+    if (direct_chunks_ > 0) break;
+    earlier_end = std::max(earlier_end, batches_[i].end);
+  }
+  return nullptr;
 }
 
 PageBatches::Share PageBatches::Take(uint64_t pages_max) {
@@ -59,7 +64,7 @@ void PageBatches::Built(const Share& share, uint64_t page, uint64_t named, uint6
   batch->building--;
   named_pages_ += named;
   if (page < share.end) batch->left.push_back({batch, page, share.end, share.is_resend});
-  if (!batch->handed_out() || batch->building > 0) return;
+  if (!batch->is_built()) return;
   if (!share.is_resend) return FinishStaging(last_seq);
   resend_seq_ = last_seq;
   resend_.reset();
@@ -79,7 +84,7 @@ size_t PageBatches::TakeLanded(uint64_t cumulative) {
   if (resend_ != nullptr || resend_seq_ > cumulative) return 0;
   size_t landed = 0;
   for (; staged_ > 0 && batches_.front().last_seq <= cumulative; landed++) {
-    DWCP_CHECK(batches_.front().handed_out() && batches_.front().building == 0,
+    DWCP_CHECK(batches_.front().is_built(),
                "a batch completes only when all its pages are in chunks");
     batches_.pop_front();
     staged_--;
@@ -109,8 +114,7 @@ bool PageBatches::Refuse(uint32_t page) {
 // sent from a copy, so that the guest cannot change it in flight. Zero-copy also waits for earlier
 // batches of pages to complete, because they may contain the same page.
 bool PageBatches::MayWriteDirectly() {
-  const Batch* batch = Next();
-  return batch != nullptr && batch != resend_.get() && staged_ == 0 && MayName();
+  return !batches_.empty() && Next() == &batches_.front() && MayName();
 }
 
 void PageBatches::DirectBegins() {

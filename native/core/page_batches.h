@@ -37,6 +37,8 @@ class PageBatches {
   bool full() const { return batches_.size() >= kBatchesMax; }
   // Whether every page of every batch is in a chunk. Refused pages may still have to be resent.
   bool all_in_chunks() const { return staged_ == batches_.size(); }
+  // Whether the newest batch has no pages left to take. Threads may still be building its chunks.
+  bool all_taken() const { return batches_.empty() || batches_.back().handed_out(); }
   // Pages that were added or refused, and are not acknowledged yet.
   uint64_t pending_pages() const { return pending_pages_; }
   uint64_t refusals_heard() const { return refusals_heard_; }
@@ -87,11 +89,13 @@ class PageBatches {
   static constexpr size_t kBatchesMax = 64;
   struct Batch {
     Batch(const PageSet& set, uint64_t share)
-        : pages(set), cursor(set.Next(0)), share_pages(share) {}
+        : pages(set), first(set.Next(0)), end(set.End()), cursor(first), share_pages(share) {}
     bool handed_out() const { return cursor >= pages.page_count() && left.empty(); }
+    bool is_built() const { return handed_out() && building == 0; }
 
     PageSet pages;
-    uint64_t cursor;  // the first page that is not in a slice yet
+    uint64_t first, end;  // all pages lie between these
+    uint64_t cursor;      // the first page that is not in a slice yet
     uint64_t share_pages;
     std::vector<Share> left;  // remainders of slices that did not fit in their chunks
     uint32_t building = 0;    // chunks that are being built

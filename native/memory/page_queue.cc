@@ -62,8 +62,10 @@ std::optional<uint64_t> PageQueue::LastSequence() {
   return last_sequence_;
 }
 
-std::optional<PageSet> PageQueue::Take(uint64_t last_sequence) {
+std::optional<PageSet> PageQueue::Take(std::optional<uint64_t> last_sequence) {
   std::lock_guard<std::mutex> lock(mutex_);
+  // While the sender is still busy, a small batch may as well grow.
+  if (!last_sequence && waiting_buffers_ < waiting_buffers_max_) return std::nullopt;
   if (taken_at_) AdaptWaitingLimit();
   sender_waits_ = waiting_.empty();
   if (sender_waits_) {

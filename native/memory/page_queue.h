@@ -40,9 +40,10 @@ class PageQueue {
   std::optional<uint64_t> LastSequence();
   const Bell& reader_bell() const { return reader_bell_; }
 
-  // The sender calls these. It takes the next batch only when every earlier page is in a chunk, the
-  // last of which is `last_sequence`. If there is none, `sender_bell` rings when there is.
-  std::optional<PageSet> Take(uint64_t last_sequence);
+  // The sender calls these. It gives `last_sequence` once every earlier page is in a chunk, and
+  // until then gets only a full batch. If there is none even then, `sender_bell` rings when there
+  // is.
+  std::optional<PageSet> Take(std::optional<uint64_t> last_sequence);
   // Frees the oldest batches.
   void Acknowledge(size_t batches);
   // The newest version of a page that was taken and is not acknowledged. Needs no lock.

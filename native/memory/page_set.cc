@@ -78,4 +78,16 @@ uint64_t PageSet::Next(uint64_t from) const {
   return page_count_;
 }
 
+uint64_t PageSet::End() const {
+  for (uint64_t block = end_block(); block-- > first_block_;) {
+    const uint64_t* words = Find(block);
+    for (uint64_t index = kBlockWords; words != nullptr && index-- > 0;) {
+      if (words[index] == 0) continue;
+      const auto unused_bits = static_cast<uint64_t>(__builtin_clzll(words[index]));
+      return block * kBlockPages + (index + 1) * 64 - unused_bits;
+    }
+  }
+  return 0;
+}
+
 }  // namespace dwcp

@@ -30,6 +30,8 @@ class PageSet {
   uint64_t Size() const;
   // First page at or after `from` that is in the set, or page_count() when there is none.
   uint64_t Next(uint64_t from) const;
+  // The page after the last one in the set, or 0 for an empty set.
+  uint64_t End() const;
   // From now until Clear, threads may change different blocks at the same time.
   void ShareBetweenThreads();
 

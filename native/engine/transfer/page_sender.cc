@@ -28,20 +28,6 @@ constexpr uint8_t kRandomChunks = 4;
 constexpr size_t kEarlyRefusalsMax = 1024;
 constexpr uint64_t kPagesAhead = 8;
 
-// The page after the last one of the set, found by bisection. 0 for an empty set.
-uint64_t EndOf(const PageSet& pages) {
-  uint64_t low = 0, high = pages.page_count();
-  while (low < high) {
-    const uint64_t middle = low + (high - low) / 2;
-    if (pages.Next(middle) < pages.page_count()) {
-      low = middle + 1;
-    } else {
-      high = middle;
-    }
-  }
-  return low;
-}
-
 }  // namespace
 
 PageSender::PageSender(Link* link, int handle, TransferName name, uint64_t window_bytes,
@@ -69,9 +55,11 @@ bool PageSender::Send(const PageSet& pages) {
 // The peer opens its end only when it knows the stream's RAM blocks, and its credit shows that.
 // An old peer, without a key, has opened it long before.
 void PageSender::Refill() {
-  if (failed_ || batches_.full() || !batches_.all_in_chunks()) return;
+  if (failed_ || batches_.full() || !batches_.all_taken()) return;
   if (digester_.keyed() && !core_.has_credit()) return;
-  if (const std::optional<PageSet> pages = queue_->Take(core_.next() - 1)) AddBatch(*pages);
+  std::optional<uint64_t> last_sequence;
+  if (batches_.all_in_chunks()) last_sequence = core_.next() - 1;
+  if (const std::optional<PageSet> pages = queue_->Take(last_sequence)) AddBatch(*pages);
 }
 
 void PageSender::AddBatch(const PageSet& pages) {
@@ -82,7 +70,7 @@ void PageSender::AddBatch(const PageSet& pages) {
           : PageBatches::kUnspread;
   if (pages.Next(0) >= first_round_page_) {
     first_round_batches_++;
-    first_round_page_ = std::max(first_round_page_, EndOf(pages));
+    first_round_page_ = std::max(first_round_page_, pages.End());
   } else {
     first_round_page_ = page_count() + 1;
   }
