@@ -128,10 +128,18 @@ export class DomainGuest implements Guest {
     this.#inTurn(unpause(this.#domain), done);
   }
 
-  /** Does not wait for its turn: a reclaim may be waiting for libvirtd, and ends with QEMU. */
   kill(done: Completion<void>): void {
+    this.#remove(false, done);
+  }
+
+  destroySource(done: Completion<void>): void {
+    this.#remove(true, done);
+  }
+
+  /** Does not wait for its turn: a reclaim may be waiting for libvirtd, and ends with QEMU. */
+  #remove(isSource: boolean, done: Completion<void>): void {
     this.#isKilled = true;
-    this.#domain.run(remove(this.#domain), (removed) => {
+    this.#domain.run(remove(this.#domain, isSource), (removed) => {
       this.#domain.exitError();
       done(removed);
     });
@@ -270,7 +278,7 @@ export class DomainGuest implements Guest {
       domain,
       streamReason: this.memory?.reason ?? NOT_OFFERED,
       reclaim: (done) => this.unfence(done),
-      kill: (done) => this.kill(done),
+      destroySource: (done) => this.destroySource(done),
     };
     const openDevices: OpenDevices = (openCarrier, done) =>
       domain.run(DomainOutgoing.open(vm, options, openCarrier), done);

@@ -9,13 +9,14 @@ import type {
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, DomainReference } from '../../ports/libvirt/host.ts';
+import type { DomainHost, DomainNote, DomainReference } from '../../ports/libvirt/host.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
+import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
+import { attempt, call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
 import { admitArrival } from './admission.ts';
 import { RamArrivals, restrictRestoredRam } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
@@ -27,6 +28,14 @@ import { confirmingMetadata } from './metadata.ts';
 import { DomainOrphans } from './orphans.ts';
 import { QEMU_DOWNTIME_LIMIT_MS } from './outgoing.ts';
 import { acceptSnapshots } from './snapshots.ts';
+
+/**
+ * What replaces a lost note. That one may have told of a migration whose settings QEMU still has, so
+ * the new one assumes a migration, which is undone once the VM runs.
+ */
+const LOST_MIGRATION: Partial<DomainNote> = {
+  outgoing: { wasRunning: false, downtimeLimitMs: QEMU_DOWNTIME_LIMIT_MS },
+};
 
 export interface AttachOptions {
   readonly name: string;
@@ -55,7 +64,7 @@ export class LibvirtHypervisor implements Hypervisor {
   declareShared(id: DomainId, sharedDisks: readonly string[]): void {
     const host = this.#host;
     const note = host.notes.read(id.name);
-    if (String(note?.sharedDisks ?? []) === String(sharedDisks)) return;
+    if (note === null && sharedDisks.length === 0) return;
     // The operator may have deleted a damaged note, which the agent has yet to replace.
     const isDeleted = (): boolean =>
       !host.notes.problemWith(id.name) && host.findQemu(id.name, id.uuid) !== null;
@@ -109,11 +118,13 @@ export class LibvirtHypervisor implements Hypervisor {
       const problem = host.notes.problemWith(name);
       if (problem?.errno) throw problem;
       // A note of this very QEMU tells of a migration that must still be completed or undone.
+      let lost: Partial<DomainNote> = {};
       if (host.notes.read(name)?.pid !== qemu.pid) {
+        if (problem !== null || (yield* mayIgnoreSharedRam(libvirt, id))) lost = LOST_MIGRATION;
         yield* endJob(host, name, null);
         host.notes.remove(name);
       }
-      changeNote(host, id, { sharedDisks, pid: qemu.pid });
+      changeNote(host, id, { ...lost, sharedDisks, pid: qemu.pid });
       return new DomainGuest(new Domain(host, referenceOf(id, qemu, baseMemoryBytes(xml))));
     } finally {
       libvirt.close();
@@ -169,15 +180,24 @@ export class LibvirtHypervisor implements Hypervisor {
 
 /**
  * Writing the note tells the hook of the shared disks, which an older agent has not done. It also
- * replaces a damaged one that the operator has deleted. That one may have told of a migration whose
- * settings QEMU still has, so the new one assumes a migration, which is undone once the VM runs.
+ * replaces a damaged one that the operator has deleted.
  */
 function rewriteNote(domain: Domain): void {
   const { sharedDisks = [], pid, incoming, outgoing } = domain.note;
-  if (pid === undefined && (incoming ?? outgoing) === undefined) {
-    const downtimeLimitMs = QEMU_DOWNTIME_LIMIT_MS;
-    const assumed = { wasRunning: false, downtimeLimitMs, isAssumed: true } as const;
-    domain.changeNote({ pid: domain.pid, outgoing: assumed });
-  } else if (pid === undefined || sharedDisks.length > 0)
+  if (pid === undefined && (incoming ?? outgoing) === undefined)
+    domain.changeNote({ ...LOST_MIGRATION, pid: domain.pid });
+  else if (pid === undefined || sharedDisks.length > 0)
     domain.changeNote({ pid: pid ?? domain.pid });
+}
+
+/**
+ * Tells a domain whose note was deleted during a migration from one that dwcp never managed, whose
+ * jobs and settings are the operator's. libvirt itself never turns `x-ignore-shared` on.
+ */
+function* mayIgnoreSharedRam(libvirt: LibvirtConnection, id: DomainId): Steps<boolean> {
+  const found = yield* tryCall((done) => libvirt.qmp(id, 'query-migrate-capabilities', {}, done));
+  if (!found.ok) return true;
+  return listOf(found.value)
+    .map(fieldsOf)
+    .some(({ capability, state }) => capability === 'x-ignore-shared' && state === true);
 }

@@ -11,7 +11,7 @@ const FILE_NAME_MAX = 246;
 const schema: z.ZodType<DomainNote> = z.looseObject({ name: z.string(), uuid: z.string() });
 
 export function notesIn(files: RecordFiles, directory: string): DomainNotes {
-  /** A note that becomes unreadable must not make this agent forget a migration. */
+  /** A note that becomes unreadable, or that someone deletes, must not make this agent forget a migration. */
   const lastSeen = new Map<string, DomainNote>();
   const missedPaths = new Set<string>();
   const pathOf = (name: string): string => join(directory, `${fileNameOf(name)}.json`);
@@ -32,7 +32,6 @@ export function notesIn(files: RecordFiles, directory: string): DomainNotes {
     read: (name) => {
       const read = examine(pathOf(name));
       if (read.type === 'present') lastSeen.set(name, read.value);
-      if (read.type === 'absent') lastSeen.delete(name);
       return lastSeen.get(name) ?? null;
     },
     problemWith: (name) => {

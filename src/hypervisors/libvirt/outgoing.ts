@@ -51,7 +51,7 @@ export interface SourceDomain {
   /** Why the RAM goes through QEMU's migration stream. */
   readonly streamReason: string;
   reclaim(done: Completion<void>): void;
-  kill(done: Completion<void>): void;
+  destroySource(done: Completion<void>): void;
 }
 
 interface Opened {
@@ -203,7 +203,7 @@ export class DomainOutgoing implements OutgoingMigration {
 
   destroySource(done: Completion<void>): void {
     this.detach();
-    this.#vm.kill(done);
+    this.#vm.destroySource(done);
   }
 
   detach(): void {

@@ -29,11 +29,10 @@ type Request = (libvirt: LibvirtConnection, done: Completion<void>) => void;
  * Kills QEMU. A migration's source is undefined too, but its NVRAM and TPM state stay. A domain that
  * is merely stopped stays defined, as after `virsh destroy`.
  */
-export function* remove(domain: Domain): Steps<void> {
+export function* remove(domain: Domain, isSource = false): Steps<void> {
   const { host, id } = domain;
-  const { incoming, outgoing } = domain.note;
+  const { incoming } = domain.note;
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
-  const isSource = !isArriving && outgoing !== undefined && !outgoing.isAssumed;
   // The other host has the snapshots then.
   const isCopy = isArriving || domain.isFrozen();
   if (domain.process.isAlive()) yield* endQemu(domain, isArriving);

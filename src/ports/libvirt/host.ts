@@ -89,7 +89,10 @@ export interface DomainNote extends DomainId {
   /** The QEMU that the note is about. Absent until Prepare has started it. */
   readonly pid?: number | undefined;
   readonly keeper?: ProcessId | undefined;
-  /** Set from before Begin until the migration is undone, or the source is removed. */
+  /**
+   * Set from before Begin until the migration is undone, or the source is removed. A note that
+   * replaces a lost one has it too, although there may have been no migration.
+   */
   readonly outgoing?: OutgoingNote | undefined;
   /** Set from before Prepare until the domain has arrived and is defined, or is discarded. */
   readonly incoming?: IncomingNote | undefined;
@@ -100,8 +103,6 @@ export interface OutgoingNote {
   readonly wasRunning: boolean;
   /** QEMU's `downtime-limit` before the migration. */
   readonly downtimeLimitMs: number;
-  /** The note replaces a lost one, so there may have been no migration. */
-  readonly isAssumed?: true;
 }
 
 export interface IncomingNote {

@@ -9,7 +9,7 @@ import { libvirtLeftover } from '../../../sim/checkers/operations/domains.ts';
 import { storageOf } from '../../../sim/hypervisor/disk/storage.ts';
 import { SimConnection } from '../../../sim/hypervisor/libvirt/connection.ts';
 import { Keepers } from '../../../sim/hypervisor/libvirt/keepers.ts';
-import { dataDirOf } from '../../../sim/hypervisor/record-files.ts';
+import { dataDirOf, SimRecordFiles } from '../../../sim/hypervisor/record-files.ts';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
@@ -21,9 +21,11 @@ import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
 import { HostDomains } from '../../../src/actors/vms/domains/domains.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
+import { DomainGuest } from '../../../src/hypervisors/libvirt/guest.ts';
 import { DomainOrphans } from '../../../src/hypervisors/libvirt/orphans.ts';
 import { element, formatXml } from '../../../src/protocols/libvirt/xml.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
+import { DiskStorage } from '../../../src/storage/records.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { withNestedGuests } from '../nested-guests.ts';
 import { planted } from '../planted.ts';
@@ -76,6 +78,33 @@ function migration(call: string, fault: (scene: Scene) => void): Story {
     });
     yield* op.run(owner, { type: 'migrate', vm: vm.name, options: { to: other.name } });
     assert.ok(hasStruck, `the migration reached ${call}`);
+  };
+}
+
+function notePath({ owner, vm }: Scene): string {
+  return `${dataDirOf(owner)}/domains/${vm.name}.json`;
+}
+
+/** The source's agent dies in a migration, whose record is damaged. The operator ends the keeper. */
+function* losingNote(scene: Scene): Script {
+  const { site, op, owner } = scene;
+  yield* migration('perform', () => {
+    site.machine(owner).stopAgent(500_000);
+    storageOf(owner).records.texts.set(notePath(scene), '');
+  })(scene);
+  yield* op.sleep(5);
+  site.libvirt?.killKeepers(owner);
+}
+
+/** Drops a migration that no job has begun from each record. */
+function assumingNothing(write: SimRecordFiles['write']): SimRecordFiles['write'] {
+  return function (this: SimRecordFiles, path, text) {
+    const isAssumed = path.includes('/domains/') && !text.includes('"keeper"');
+    write.call(
+      this,
+      path,
+      isAssumed ? JSON.stringify({ ...JSON.parse(text), outgoing: undefined }) : text,
+    );
   };
 }
 
@@ -206,23 +235,57 @@ describe('a domain in the scenario operations', () => {
 
   it('has x-ignore-shared off again although its record of the migration was lost', () => {
     const story: Story = function* (scene) {
-      const { site, op, vm, owner } = scene;
-      const { records } = storageOf(owner);
-      const path = `${dataDirOf(owner)}/domains/${vm.name}.json`;
-      yield* migration('perform', () => {
-        site.machine(owner).stopAgent(500_000);
-        records.texts.set(path, '');
-      })(scene);
-      yield* op.sleep(5);
-      site.libvirt?.killKeepers(owner);
-      records.remove(path);
-      yield* op.sleep(10);
+      yield* losingNote(scene);
+      storageOf(scene.owner).records.remove(notePath(scene));
+      yield* scene.op.sleep(10);
     };
-    const assumesNothing = (changeNote: Domain['changeNote']): Domain['changeNote'] =>
-      function (this: Domain, change) {
-        changeNote.call(this, change.outgoing?.isAssumed ? { pid: this.pid } : change);
+    proves(story, /x-ignore-shared on/, [SimRecordFiles.prototype, 'write', assumingNothing]);
+  });
+
+  for (const isDeleted of [false, true]) {
+    it(`has x-ignore-shared off again when it is adopted anew with a ${isDeleted ? 'deleted' : 'damaged'} record`, () => {
+      const story: Story = function* (scene) {
+        const { op, vm, owner } = scene;
+        // Without the agent's own record of the VM, only an adoption finds the domain.
+        new DiskStorage(owner.disk).remove(`guest/${vm.name}`, () => {});
+        yield* op.sleep(0.5);
+        yield* losingNote(scene);
+        if (isDeleted) storageOf(owner).records.remove(notePath(scene));
+        const adopted = yield* op.run(owner, { type: 'adoptDomain', options: { name: vm.name } });
+        assert.ok(adopted.ok, adopted.ok ? '' : adopted.error.message);
+        yield* op.sleep(5);
       };
-    proves(story, /x-ignore-shared on/, [Domain.prototype, 'changeNote', assumesNothing]);
+      proves(story, /x-ignore-shared on/, [SimRecordFiles.prototype, 'write', assumingNothing]);
+    });
+  }
+
+  it('has its migration undone although the record was deleted under the running agent', () => {
+    const story = migration('perform', (scene) => {
+      storageOf(scene.owner).records.remove(notePath(scene));
+      scene.site.libvirt?.on(scene.other).daemon.domain(scene.vm.name)?.qemu?.kill();
+    });
+    assert.equal(finding(story), PASSED);
+  });
+
+  it('is undefined as the source of a migration, also by the next agent, but not by a stop', () => {
+    const definedAt = ({ site, vm }: Scene, host: SimHost): boolean =>
+      Boolean(site.libvirt?.on(host).daemon.domain(vm.name)?.definition);
+    const story: Story = function* (scene) {
+      const { site, op, vm, owner, other } = scene;
+      yield* migration('finish', () => site.machine(owner).stopAgent(500_000))(scene);
+      while (site.libvirt?.on(owner).daemon.domain(vm.name)?.qemu) yield* op.sleep(0.01);
+      // The periodic look would undefine it too, but later.
+      yield* op.sleep(0.1);
+      if (definedAt(scene, owner)) site.world.violate('story', 'the source is still defined');
+      yield* op.sleep(5);
+      yield* op.run(other, { type: 'stop', vm: vm.name, force: true });
+      site.world.violate('story', definedAt(scene, other) ? 'passed' : 'undefined by a stop');
+    };
+    proves(story, /still defined/, [
+      DomainGuest.prototype,
+      'destroySource',
+      () => DomainGuest.prototype.kill,
+    ]);
   });
 
   it('stays on its source if it starts a nested guest, and then migrates by the stream', () => {
