@@ -1,8 +1,19 @@
 /**
- * The delay until the next multiple of `periodMs` since the process started, at least half a period
- * away. The actors' periodic timers fire at the same moments, so the process wakes once for all.
+ * Returns when a periodic timer should next fire: at a multiple of `periodUs`, at least half a
+ * period from now. Timers aligned in this way fire together, which matters because process wake-ups
+ * account for most of an idle agent's CPU time.
  */
+export function nextBeatUs(nowUs: number, periodUs: number): number {
+  return (Math.round(nowUs / periodUs) + 1) * periodUs;
+}
+
+/** The first multiple of `periodUs` after now, for work that must not wait longer than a period. */
+export function firstBeatUs(nowUs: number, periodUs: number): number {
+  return (Math.floor(nowUs / periodUs) + 1) * periodUs;
+}
+
+/** The delay until `nextBeatUs`, for a timer outside the actors. Their clock starts with the process too. */
 export function untilBeatMs(periodMs: number): number {
-  const nowMs = performance.now();
-  return Math.ceil((Math.round(nowMs / periodMs) + 1) * periodMs - nowMs);
+  const nowUs = performance.now() * 1000;
+  return Math.ceil((nextBeatUs(nowUs, periodMs * 1000) - nowUs) / 1000);
 }

@@ -21,8 +21,8 @@ import {
   type ModeSwitchEffect,
   type ModeSwitchInput,
 } from '../../protocols/link/mode-switch.ts';
+import { nextBeatUs } from '../../util/beat.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { nextBeatUs } from '../host/beat.ts';
 import { LinkCodec } from './link-codec.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkModeStatus } from './reports.ts';

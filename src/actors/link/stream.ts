@@ -16,8 +16,8 @@ import {
   makeJoin,
   NONCE_BYTES,
 } from '../../protocols/link/stream-join.ts';
+import { nextBeatUs } from '../../util/beat.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { nextBeatUs } from '../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { backoffUs } from './backoff.ts';
 import type { BulkInbox } from './bulk-inbox.ts';

@@ -7,7 +7,7 @@ import {
   type LeaseInput,
   LinkLeases,
 } from '../../protocols/membership/link-leases.ts';
-import { firstBeatUs } from '../host/beat.ts';
+import { firstBeatUs } from '../../util/beat.ts';
 import type { ActorContext } from '../host/system.ts';
 import { lost } from '../link/errors.ts';
 import type { PeerLinks, PeerNews } from '../router.ts';

@@ -5,8 +5,8 @@
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
+import { firstBeatUs, nextBeatUs } from '../../util/beat.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { firstBeatUs, nextBeatUs } from '../host/beat.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';

@@ -8,7 +8,7 @@ import type { PeerForecast } from '../../ports/placement.ts';
 import { LinkForecaster, SAMPLE_SECONDS } from '../../protocols/forecast/link-forecast.ts';
 import { PathMeter } from '../../protocols/link/mode-path.ts';
 import type { LinkSamples } from '../../system/link-samples.ts';
-import { nextBeatUs } from '../host/beat.ts';
+import { nextBeatUs } from '../../util/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
 

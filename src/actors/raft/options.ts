@@ -75,8 +75,8 @@ export const REPLICA_TIMING: RaftTiming = DEFAULT_TIMING;
 const REST_MAX_US = 1_000_000;
 
 /**
- * The timing of an agent. Scales all default timeouts to the given election timeout. The disk timeout scales too, because a
- * host that is starved of CPU also sees slow disk writes.
+ * The timing of an agent. Scales all default timeouts to the given election timeout. The disk
+ * timeout scales too, because a host that is starved of CPU also sees slow disk writes.
  */
 export function timingFor(electionMs: number): RaftTiming {
   const times = (electionMs * 1000) / REPLICA_TIMING.electionUs;

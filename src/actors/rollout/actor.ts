@@ -3,7 +3,7 @@
  */
 import { FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
-import { firstBeatUs } from '../host/beat.ts';
+import { firstBeatUs } from '../../util/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { ProtocolParts } from '../protocols.ts';
 import type { PeerNews } from '../router.ts';

@@ -5,7 +5,7 @@
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { RecordInput } from '../../protocols/sync/record-types.ts';
 import { predatesBoot, Records, ROUND_US } from '../../protocols/sync/records.ts';
-import { firstBeatUs } from '../host/beat.ts';
+import { firstBeatUs } from '../../util/beat.ts';
 import type { ActorContext } from '../host/system.ts';
 import { type HostsNews, spawnBody } from '../membership/actor-body.ts';
 import type { Protocol, ProtocolParts } from '../protocols.ts';

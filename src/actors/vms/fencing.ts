@@ -8,8 +8,8 @@ import type { Fencing, VmPorts } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
 import { Fence, type FenceInput, hasFencing } from '../../protocols/vms/fence.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
+import { nextBeatUs } from '../../util/beat.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
-import { nextBeatUs } from '../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
 export interface FencingParts extends Pick<VmPorts, 'fence'> {

@@ -10,8 +10,8 @@ import {
 } from '../../protocols/vms/restart/loop.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
+import { nextBeatUs } from '../../util/beat.ts';
 import type { Completion } from '../../util/errors.ts';
-import { nextBeatUs } from '../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { EndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';

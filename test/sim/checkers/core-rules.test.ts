@@ -96,7 +96,9 @@ const BUGS: Record<string, readonly Bug[]> = {
 
 /** A module with this text, whose imports are resolved as if it were at `url`. */
 function moduleOf(url: URL, text: string, redirect: (href: string) => string = String): string {
-  const linked = text.replace(/ from ['"]([^'"]+)['"];/g, (_, name: string) => {
+  // Node cannot resolve the relative path of a source map against a `data:` URL.
+  const code = text.replace(/^\/\/# sourceMappingURL=.*$/m, '');
+  const linked = code.replace(/ from ['"]([^'"]+)['"];/g, (_, name: string) => {
     const href = name.startsWith('.') ? new URL(name, url).href : import.meta.resolve(name);
     return ` from '${redirect(href)}';`;
   });

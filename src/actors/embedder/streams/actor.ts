@@ -11,8 +11,8 @@ import {
   type StreamsInput,
 } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
+import { nextBeatUs } from '../../../util/beat.ts';
 import { type DwcpError, outcomeOf } from '../../../util/errors.ts';
-import { nextBeatUs } from '../../host/beat.ts';
 import type { ActorContext } from '../../host/system.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';

@@ -7,8 +7,8 @@
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
+import { firstBeatUs } from '../../../util/beat.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
-import { firstBeatUs } from '../../host/beat.ts';
 import type { ActorContext } from '../../host/system.ts';
 import { askedId } from '../../ids.ts';
 import type { NodeView } from '../../view/view.ts';

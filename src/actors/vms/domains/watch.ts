@@ -6,8 +6,8 @@ import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { Admit } from '../../../protocols/vms/domains/admit.ts';
 import { Reconcile } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmCore } from '../../../protocols/vms/procedure.ts';
+import { nextBeatUs } from '../../../util/beat.ts';
 import type { Completion, Outcome } from '../../../util/errors.ts';
-import { nextBeatUs } from '../../host/beat.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { DomainParts, HostDomains } from './domains.ts';
 

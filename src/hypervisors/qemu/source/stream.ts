@@ -18,14 +18,9 @@ import {
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
-import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { isStartOver } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
-import {
-  type DataPath,
-  type StreamRoute,
-  stagingBytesFor,
-} from '../../../protocols/vmm/source/data-path.ts';
+import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../../vmm/carrier.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
@@ -45,7 +40,7 @@ export class StreamOutgoing implements OutgoingMigration {
 
   constructor(
     parts: SourceParts,
-    { memory, route }: DataPath,
+    { memory, route, stagingBytes = 0 }: DataPath,
     digests: MemoryDigests,
     connection: DedicatedConnection | null,
   ) {
@@ -56,7 +51,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#parts = parts;
     this.#digests = digests;
     this.#connection = connection;
-    this.#carrier = this.#openCarrier(route);
+    this.#carrier = this.#openCarrier(route, stagingBytes);
     const rounds = { socketPath, route, waitsForPause };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
     this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
@@ -151,7 +146,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#runner.send({ type: 'carrierFailed', error });
   }
 
-  #openCarrier(route: StreamRoute): Carrier {
+  #openCarrier(route: StreamRoute, stagingBytes: number): Carrier {
     const { vm, options, socketPath: listenPath } = this.#parts;
     const later = (run: () => void): void => vm.memory.host.later(run);
     if (this.#connection !== null) return overConnection(this.#connection, later);
@@ -160,8 +155,7 @@ export class StreamOutgoing implements OutgoingMigration {
       this.#runner.send({ type: 'carrierFailed', error });
     const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
     if (route === 'pages') {
-      const { endpoint, digestKey } = options;
-      const stagingBytes = stagingBytesFor(readEndpoint(endpoint).memory, digestKey);
+      const { digestKey } = options;
       const ramBlocks = this.#digests.blocks;
       return vm.memory.openPageCarrier({ ...carried, ramBlocks, stagingBytes }, digestKey);
     }

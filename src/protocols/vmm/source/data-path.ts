@@ -53,6 +53,8 @@ export interface DataPath {
   readonly route: StreamRoute;
   /** Opens the connection of the route `dedicated`. */
   readonly ticket?: number;
+  /** On the route `pages`, see {@link stagingBytesFor}. Default 0. */
+  readonly stagingBytes?: number;
 }
 
 const DIRECT: DataPath = { memory: { dataPath: 'direct', reason: null }, route: 'whole' };
@@ -87,11 +89,12 @@ function viaStream(reason: string, route: StreamRoute): DataPath {
 
 /** Chooses what carries QEMU's stream. On an unencrypted link, the reason says so too. */
 function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFacts): DataPath {
-  const { offer, setback, isPlainTcp } = prepared;
-  const takesPages = offer.path === 'stream' && (offer.takesPages || !!prepared.stagingBytes);
+  const { offer, setback, isPlainTcp, stagingBytes = 0 } = prepared;
+  const takesPages = offer.path === 'stream' && (offer.takesPages || stagingBytes > 0);
   const throughEngine = (why: string): DataPath => {
     if (facts.mayPostcopy) return viaStream(why, 'whole');
-    return takesPages ? viaStream(why, 'pages') : viaStream(`${why}; ${NO_PAGES}`, 'whole');
+    if (!takesPages) return viaStream(`${why}; ${NO_PAGES}`, 'whole');
+    return { ...viaStream(why, 'pages'), ...(stagingBytes > 0 && { stagingBytes }) };
   };
   if (prepared.hasBitmaps) return viaStream(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
   if (setback !== null) return throughEngine(`${reason}; ${setback}`);
