@@ -6,6 +6,7 @@ export * from './native/aes-gcm.ts';
 export * from './native/cache.ts';
 export * from './native/codec.ts';
 export * from './native/core.ts';
+export * from './native/digests.ts';
 export * from './native/disk.ts';
 export * from './native/engine.ts';
 export * from './native/memory.ts';

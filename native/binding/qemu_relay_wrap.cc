@@ -3,6 +3,7 @@
 #include <string>
 #include <vector>
 
+#include "binding/memory/digest_binding.h"
 #include "binding/memory/digest_key.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
@@ -178,9 +179,7 @@ void QemuTargetWrap::Finish(const Napi::CallbackInfo&) {
 Napi::Value QemuTargetWrap::Fed(const Napi::CallbackInfo& info) {
   const PageDigests* digests = closed_ ? nullptr : target_->fed().digests();
   if (digests == nullptr) return info.Env().Null();
-  auto out = Napi::Buffer<PageDigest>::New(info.Env(), digests->size());
-  digests->Copy(0, digests->size(), out.Data());
-  return out;
+  return WrapDigestTable(info.Env(), digests->Share(true));
 }
 
 // replace(qemuPath, pid)

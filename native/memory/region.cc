@@ -4,9 +4,12 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <system_error>
 #include <utility>
+
+#include "memory/unmap.h"
 
 namespace dwcp {
 
@@ -34,6 +37,16 @@ uint8_t* MapShared(int fd, uint64_t size_bytes, uint64_t offset_bytes) {
   void* data = mmap(nullptr, size_bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, fd,
                     static_cast<off_t>(offset_bytes));
   return data == MAP_FAILED ? nullptr : static_cast<uint8_t*>(data);
+}
+
+// The first byte of data from `from` on, or `end` if there is none before it.
+uint64_t SeekData(int fd, uint64_t from, uint64_t end) {
+  const off_t found = lseek(fd, static_cast<off_t>(from), SEEK_DATA);
+  if (found >= 0) return std::clamp<uint64_t>(found, from, end);
+  if (errno == ENXIO) return end;
+  // A device does not know of holes.
+  if (errno == EINVAL || errno == ESPIPE) return from;
+  ThrowErrno(errno, "lseek for data");
 }
 
 }  // namespace
@@ -82,7 +95,9 @@ std::shared_ptr<Region> Region::Map(int fd, uint64_t size_bytes, uint64_t offset
     close(own);
     ThrowErrno(error, "mmap of the region's descriptor");
   }
-  return std::shared_ptr<Region>(new Region(own, data, size_bytes));
+  std::shared_ptr<Region> region(new Region(own, data, size_bytes));
+  region->offset_bytes_ = offset_bytes;
+  return region;
 }
 
 std::shared_ptr<Region> Region::Of(std::shared_ptr<PageFile> file, uint64_t size_bytes) {
@@ -125,6 +140,9 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
              part.fd, 0) == MAP_FAILED) {
       ThrowErrno(errno, "mmap of a part of the region");
     }
+    const int own = fcntl(part.fd, F_DUPFD_CLOEXEC, 0);
+    if (own < 0) ThrowErrno(errno, "dup of the region's descriptor");
+    region->parts_.push_back({own, part.size_bytes});
     // QEMU gives the same advice, but arriving pages are first touched through this mapping.
     (void)madvise(data, part.size_bytes, MADV_HUGEPAGE);
     data += part.size_bytes;
@@ -132,10 +150,33 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
   return region;
 }
 
+uint64_t Region::NextData(uint64_t page) const {
+  const uint64_t from = page * kPageBytes;
+  if (fd_ >= 0) {
+    const uint64_t found = SeekData(fd_, offset_bytes_ + from, offset_bytes_ + size_bytes_);
+    return (found - offset_bytes_) / kPageBytes;
+  }
+  if (parts_.empty()) return page;
+  uint64_t start = 0;
+  for (const auto& [fd, size_bytes] : parts_) {
+    if (from < start + size_bytes) {
+      const uint64_t found = SeekData(fd, std::max(from, start) - start, size_bytes);
+      if (found < size_bytes) return (start + found) / kPageBytes;
+    }
+    start += size_bytes;
+  }
+  return page_count();
+}
+
 Region::~Region() {
   guard_.reset();
-  if (data_ != nullptr) munmap(data_, size_bytes_);
+  if (fd_ >= 0 || !parts_.empty()) {
+    UnmapFileSoon(data_, size_bytes_);
+  } else if (data_ != nullptr) {
+    munmap(data_, size_bytes_);
+  }
   if (fd_ >= 0) close(fd_);
+  for (const Part& part : parts_) close(part.fd);
 }
 
 }  // namespace dwcp

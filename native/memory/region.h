@@ -36,7 +36,7 @@ class Region {
   // Maps `size_bytes` of `fd` from `offset_bytes`, shared and writable; duplicates `fd`.
   static std::shared_ptr<Region> Map(int fd, uint64_t size_bytes, uint64_t offset_bytes);
   // One of the files that `Join` maps, whole and one after the other, into a single region. A
-  // joined region has no file descriptor.
+  // joined region has no `fd()`.
   struct Part {
     int fd;
     uint64_t size_bytes;
@@ -60,6 +60,9 @@ class Region {
   int fd() const { return fd_; }
   // False for a region on a PageFile, whose pages only Read, Write and Clear can reach.
   bool mapped() const { return data_ != nullptr; }
+  // The first page from `page` on that is not a hole of its file, or page_count() if there is none.
+  // Safe on any thread. Throws std::system_error.
+  uint64_t NextData(uint64_t page) const;
   void Read(uint64_t page, uint8_t* to);
   void Write(uint64_t first, uint64_t count, const uint8_t* bytes);
   // Zeroes pages. A page that is already zero is not written.
@@ -81,6 +84,9 @@ class Region {
   int fd_;
   uint8_t* data_;
   uint64_t size_bytes_;
+  uint64_t offset_bytes_ = 0;
+  // The files of a joined region, with descriptors of its own.
+  std::vector<Part> parts_;
   std::shared_ptr<PageFile> file_;
   std::shared_ptr<PageQueue> queue_;
   std::atomic<int> error_{0};

@@ -1,8 +1,16 @@
 /** A guest's memory, with the kernel's dirty bit for each page. */
 
 import { keyBytes, pageKernels } from '../../src/native.ts';
-import type { DigestKey, PageSet, Region } from '../../src/ports/memory.ts';
-import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
+import {
+  type DigestKey,
+  type DigestRun,
+  type Digests,
+  PAGE_DIGEST_BYTES,
+  PAGE_HASH_BYTES,
+  type PageSet,
+  type Region,
+} from '../../src/ports/memory.ts';
+import { foldedRun } from '../../src/protocols/migration/digest-runs.ts';
 import { assert } from '../../src/util/assert.ts';
 
 export const PAGE_BYTES = 4096;
@@ -81,6 +89,27 @@ export class SimMemory {
     }
     return digests;
   }
+
+  runs(firstPage: number, pageCount: number, key: DigestKey): Digests {
+    return runsOf(this.digests(firstPage, pageCount, key));
+  }
+}
+
+/** Folds every repeat, however short, so that the small VMs of a simulation have runs too. */
+export function runsOf(bytes: Uint8Array): Digests {
+  const runs: DigestRun[] = [];
+  const repeatsAt = (at: number): boolean => {
+    for (let index = at; index < at + PAGE_DIGEST_BYTES; index += 1)
+      if (bytes[index] !== bytes[index + PAGE_DIGEST_BYTES]) return false;
+    return true;
+  };
+  for (let from = 0, end = 0; from < bytes.length; from = end) {
+    const isRepeat = repeatsAt(from);
+    while (end < bytes.length && repeatsAt(end) === isRepeat) end += PAGE_DIGEST_BYTES;
+    if (isRepeat) end += PAGE_DIGEST_BYTES;
+    runs.push(foldedRun(bytes.slice(from, end)));
+  }
+  return runs;
 }
 
 /** A cheap substitute for the real keyed hash. No simulated attacker looks for collisions. */

@@ -1,6 +1,8 @@
 /** The simulated implementation of `PageHost`. */
+
 import { PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
 import type { PageHost } from '../../src/ports/memory-process.ts';
+import { attempt } from '../../src/util/steps.ts';
 import type { GuestProcess } from './guest-process.ts';
 import type { GuestWorld, HostGuests } from './host-guests.ts';
 import { SimPageSet, type SimRegion } from './memory.ts';
@@ -15,6 +17,10 @@ export function simPageHost(guests: HostGuests, process: () => GuestProcess): Pa
     createPageSet: (pageCount) => new SimPageSet(pageCount),
     digestPages: (region, firstPage, pageCount, _holes, key) =>
       (region as SimRegion).memory.digests(firstPage, pageCount, key),
+    scanDigests: (region, firstPage, pageCount, key, done) =>
+      guests.later(TURN_US, () =>
+        done(attempt(() => (region as SimRegion).memory.runs(firstPage, pageCount, key))),
+      ),
     hashPages: ({ firstPage }, pageCount) => guests.world.hashes(process(), firstPage, pageCount),
     removeEqualPages: ({ firstPage }, hashes, set) =>
       removeEqual(guests.world, process(), firstPage, hashes, set as SimPageSet),

@@ -7,6 +7,7 @@
 import type { OutgoingOptions, RoundReport, TransferProgress } from '../ports/hypervisor.ts';
 import {
   type DigestKey,
+  type Digests,
   type DirtyTracker,
   PAGE_HASH_KEY_BYTES,
   type PageSet,
@@ -70,12 +71,6 @@ export class PageRounds {
   #dirtyBytesPerSec = 0;
   #skippedPages = 0;
   #firstHoles: PageSet | null = null;
-  /**
-   * The pages that the guest never touched (holes), listed once after the final pause. They are not
-   * read when memory is compared with the destination's, because reading them would allocate
-   * memory.
-   */
-  #lastHoles: PageSet | null = null;
   #isScanned = false;
   /** Set once a round or a scan has failed. Its pages may be in no dirty set, so no round may follow. */
   #failure: DwcpError | null = null;
@@ -140,13 +135,8 @@ export class PageRounds {
     this.#begin(done, true);
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    const digested = attempt(() => {
-      this.#lastHoles ??= this.#memory.holes?.() ?? null;
-      const { region } = this.#memory;
-      return this.#host.digestPages(region, firstPage, pageCount, this.#lastHoles, this.#digestKey);
-    });
-    this.#host.later(() => done(digested));
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
+    this.#host.scanDigests(this.#memory.region, firstPage, pageCount, this.#digestKey, done);
   }
 
   progress(): TransferProgress {
@@ -165,9 +155,24 @@ export class PageRounds {
 
   close(): void {
     if (this.#isClosed) return;
+    this.#stop();
+    this.#memory.tracker.close();
+  }
+
+  /** As `close`, but the tracker is closed only after `kill`, when that costs nothing. */
+  closeAndKill(kill: (done: Completion<void>) => void, done: Completion<void>): void {
+    if (this.#isClosed) return kill(done);
+    this.#stop();
+    kill((killed) => {
+      this.#memory.tracker.close();
+      done(killed);
+    });
+  }
+
+  #stop(): void {
     this.#isClosed = true;
     this.#sender.close();
-    this.#memory.tracker.close();
+    this.#memory.tracker.stop?.();
     this.#memory.region.close();
   }
 

@@ -8,6 +8,7 @@ import type { AesGcmAddon } from './aes-gcm.ts';
 import type { CacheAddon } from './cache.ts';
 import type { CodecAddon } from './codec.ts';
 import type { CoreAddon } from './core.ts';
+import type { DigestAddon } from './digests.ts';
 import type { DiskAddon } from './disk.ts';
 import type { EngineAddon } from './engine.ts';
 import type { MemoryAddon } from './memory.ts';
@@ -26,6 +27,7 @@ type Addon = MemoryAddon &
   RdmaAddon &
   RelayAddon &
   SocketAddon &
+  DigestAddon &
   DiskAddon;
 
 // Relative to dist/src/native/addon.js.

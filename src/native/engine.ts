@@ -2,6 +2,7 @@
  * The addon's low-level interface to the bulk engine, in integer handles, plain objects and errno
  * names. See `native/binding/engine/engine_wrap.h`.
  */
+
 import type { PageSet, Region } from '../ports/memory.ts';
 import type { RdmaPolicy } from '../ports/rdma.ts';
 import type {
@@ -16,6 +17,7 @@ import type {
 } from '../ports/transport.ts';
 import { addon } from './addon.ts';
 import type { NativeContentCache } from './cache.ts';
+import type { DigestTableHandle } from './digests.ts';
 
 /** A handle above 0, or an errno name on failure. */
 type HandleOrErrno = number | string;
@@ -139,7 +141,7 @@ export interface NativeEngine {
   receiveCounters(
     transfer: number,
   ): (PageReceiveCounters & { readonly localBytes: number; readonly wireBytes: number }) | null;
-  digests(transfer: number, firstPage: number, pageCount: number): Uint8Array | null;
+  digestTable(transfer: number, isFinal: boolean): DigestTableHandle | null;
   /** Adds the pages that arrived since the last call to `into`. False if the transfer is closed. */
   takeLanded(transfer: number, into: PageSet): boolean;
   /**

@@ -63,12 +63,6 @@ export interface MemoryAddon {
     holes: PageSet | null,
     key: Uint8Array | null,
   ): Uint8Array;
-  digestProcessPages(
-    pid: number,
-    address: bigint,
-    pageCount: number,
-    key: Uint8Array | null,
-  ): Uint8Array;
   hashPages(
     region: Region,
     firstPage: number,
@@ -199,6 +193,7 @@ export function trackOutside({ pid, ranges, hasOwnTables }: OutsideOptions): Dir
   return {
     ...withCodes(tracker),
     trackNextSlice: (into) => coded(() => tracker.trackNextSlice(into)),
+    stop: () => tracker.stop(),
   };
 }
 
@@ -252,16 +247,6 @@ export function digestPages(
   key: DigestKey = null,
 ): Uint8Array {
   return coded(() => addon.digestPages(region, firstPage, pageCount, holes, keyBytes(key)));
-}
-
-/** {@link digestPages} for the private memory of process `pid`. Throws without the right to trace that process. */
-export function digestProcessPages(
-  pid: number,
-  address: bigint,
-  pageCount: number,
-  key: DigestKey,
-): Uint8Array {
-  return coded(() => addon.digestProcessPages(pid, address, pageCount, keyBytes(key)));
 }
 
 export interface PageHashOptions {

@@ -1,8 +1,10 @@
 /**
  * Native parsing of QEMU's migration stream. JavaScript sees page numbers, but never page contents.
  */
+
 import type { DigestKey } from '../ports/memory.ts';
 import { addon, coded } from './addon.ts';
+import type { DigestTableHandle } from './digests.ts';
 import { keyBytes, type NativeRegion } from './memory.ts';
 
 export interface QemuAddon {
@@ -157,7 +159,7 @@ export interface NativeQemuTarget {
    * written has a digest of all ones. Null before the last page, after `close`, and if the stream
    * could not be parsed or has no single block of `ramPages` pages.
    */
-  fed(): Uint8Array | null;
+  fed(): DigestTableHandle | null;
   close(): void;
 }
 

@@ -24,7 +24,7 @@ import type {
 } from './guest-description.ts';
 import type { GuestKind, ProcessKind } from './guest-kinds.ts';
 import type { StorageHandover } from './handover.ts';
-import type { DigestKey } from './memory.ts';
+import type { DigestKey, Digests } from './memory.ts';
 import type { Remarks } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, StorageReads, TransferName } from './transport.ts';
@@ -274,7 +274,7 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    * Computes digests from the frozen memory itself, never from send buffers. A page that the guest
    * has discarded gets a digest of all ones.
    */
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
   /**
    * Ends the migration and resumes the VM here. Allowed until the destination is told that the VM
    * is frozen, or once the log has the abort. A pending `stopAndCopy` fails. Idempotent.
@@ -361,10 +361,10 @@ export interface IncomingGuest {
    */
   loaded(done: Completion<void>): void;
   /**
-   * Digests of the pages as they arrived, `PAGE_DIGEST_BYTES` each. What the hypervisor itself writes to memory while
+   * Digests of the pages as they arrived. What the hypervisor itself writes to memory while
    * it loads the devices does not count.
    */
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
   /**
    * Hashes the received memory with `key`, `PAGE_HASH_BYTES` per page. No page may be written
    * meanwhile. Absent when a migration cannot reuse pages from an earlier attempt.

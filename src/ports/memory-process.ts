@@ -4,7 +4,7 @@
  */
 import type { Completion } from '../util/errors.ts';
 import type { GuestReference, WorkloadReport } from './hypervisor.ts';
-import type { DigestKey, DirtyTracker, PageSet, Region } from './memory.ts';
+import type { DigestKey, Digests, DirtyTracker, PageSet, Region } from './memory.ts';
 
 /** A range of pages, starting at `firstPage`, to hash with `key`. */
 export interface HashedPages {
@@ -15,7 +15,7 @@ export interface HashedPages {
   readonly holes?: PageSet | null;
 }
 
-/** Native operations on a guest's memory. They throw if the memory region has been closed. */
+/** Native operations on a guest's memory. They fail if the memory region has been closed. */
 export interface PageHost {
   nowUs(): number;
   /** Runs `run` soon, never inside the call. */
@@ -30,6 +30,14 @@ export interface PageHost {
     holes: PageSet | null,
     key: DigestKey,
   ): Uint8Array;
+  /** As `digestPages`, for verification: on other threads, which find the holes themselves. */
+  scanDigests(
+    region: Region,
+    firstPage: number,
+    pageCount: number,
+    key: DigestKey,
+    done: Completion<Digests>,
+  ): void;
   hashPages(pages: HashedPages, pageCount: number): Uint8Array;
   /** Removes from `set` the pages that match these hashes, and returns how many they are. */
   removeEqualPages(pages: HashedPages, hashes: Uint8Array, set: PageSet): number;

@@ -39,6 +39,11 @@ export interface DirtyTracker {
    * all slices are tracked. A later scan returns these pages only if they were written.
    */
   readonly trackNextSlice?: (into: PageSet) => void;
+  /**
+   * Ends tracking, but leaves it to `close` to lift the write protection. That takes 3 ms for each
+   * GiB, used or not, and no time once the process is gone.
+   */
+  readonly stop?: () => void;
   close(): void;
 }
 
@@ -56,6 +61,19 @@ export type DigestKey = string | null;
 export const DIGEST_KEY_BYTES = 16;
 
 export const PAGE_DIGEST_BYTES = 8;
+
+/** Consecutive pages, at least one. */
+export interface DigestRun {
+  readonly pageCount: number;
+  /** A digest for each page, or one that all of them have, as in a hole. */
+  readonly bytes: Uint8Array;
+}
+
+/** The digests of a range of pages. See `protocols/migration/digest-runs.ts`. */
+export type Digests = readonly DigestRun[];
+
+/** Reads recorded digests. A page that has none gets a digest of all ones. */
+export type DigestTable = (firstPage: number, pageCount: number) => Digests;
 
 /** The sizes of the keyed page hash by which two hosts find equal pages, and of its key. */
 export const PAGE_HASH_BYTES = 16;

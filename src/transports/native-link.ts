@@ -1,5 +1,6 @@
 /** Implements `BulkLink`: one link of the native engine, and its transfers. */
 import {
+  digestTableOf,
   type EngineEvent,
   keyBytes,
   type NativeContentCache,
@@ -241,10 +242,10 @@ export class NativeBulkLink implements BulkLink {
       if (event.type === 'receiveFailed') listener({ type: 'failed', error: this.#why(event) });
     });
     return {
-      digests: (firstPage, pageCount) => {
-        const digests = this.#engine.digests(handle, firstPage, pageCount);
-        if (digests === null) throw transferClosed();
-        return digests;
+      digestTable: ({ isFinal = false } = {}) => {
+        const table = this.#engine.digestTable(handle, isFinal);
+        if (table === null) throw transferClosed();
+        return digestTableOf(table);
       },
       takeLanded: (into) => {
         if (!this.#engine.takeLanded(handle, into)) throw transferClosed();

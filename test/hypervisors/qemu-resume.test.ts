@@ -29,12 +29,12 @@ test('a restarted agent believes a failed resume only of a guest that stands sti
 
 test('digests that were lost with their link cost only the comparison', () => {
   const ram = new SimRamFile(4);
-  const digests = (): never => {
+  const digestTable = (): never => {
     throw lostLink;
   };
   const arriving = new ArrivingMemory(
     { holes: () => ram.holes(), region: new SimRegion(ram) } as never,
-    { transferId: 1, link: { receivePages: () => ({ digests }) } } as never,
+    { transferId: 1, link: { receivePages: () => ({ digestTable }) } } as never,
   );
   const landed = arriving.landedDigests();
   assert.throws(() => landed(0, 4), lostLink);

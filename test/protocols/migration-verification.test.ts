@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
+import { type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
+import { listedRun, pagesIn } from '../../src/protocols/migration/digest-runs.ts';
+import {
+  DIGEST_BLOCK_PAGES,
+  DIGEST_BLOCKS_IN_FLIGHT_MAX,
+} from '../../src/protocols/migration/types.ts';
+import { succeeded } from '../../src/util/errors.ts';
 import { advanceTo, assertMoved } from './migration-scenes.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
@@ -15,4 +23,62 @@ test('the source hashes nothing until it may report that the VM runs', () => {
   while (world.advance(0));
   assertMoved(world);
   assert.deepEqual(waiting, [false]);
+});
+
+const PAGES = 1_000_000;
+const HOLE = new Uint8Array(PAGE_DIGEST_BYTES);
+
+/** Verifies a memory whose first `dataPages` are listed, and returns the blocks that were sent. */
+function verified(dataPages: number, damagedPage: number, isOlder = false): readonly Digests[] {
+  const blocks: Digests[] = [];
+  const notes: string[] = [];
+  let answers = 0;
+  const world = new MigrationWorld({
+    verify: 'after',
+    pageCount: PAGES,
+    damagedPage,
+    tamper: (effect) => {
+      if (effect.type === 'decided') notes.push(effect.reason);
+      if (effect.type === 'send' && effect.message.type === 'digestBlock') {
+        blocks.push(effect.message.digests);
+        assert.ok(blocks.length - answers <= DIGEST_BLOCKS_IN_FLIGHT_MAX);
+      }
+      return [effect];
+    },
+    tamperInput: (input) => {
+      if (input.type === 'message' && input.message.type === 'verifyResult') answers += 1;
+      if (isOlder && input.type === 'message' && input.message.type === 'prepareReply') {
+        const { takesDigestRuns: _, ...message } = input.message;
+        return { ...input, message };
+      }
+      if (input.type !== 'digests' || !input.outcome.ok) return input;
+      const all = pagesIn(input.outcome.value);
+      const data = Math.max(0, Math.min(all, dataPages - input.firstPage));
+      const runs = [
+        listedRun(new Uint8Array(data * PAGE_DIGEST_BYTES)),
+        { pageCount: all - data, bytes: HOLE },
+      ];
+      return { ...input, outcome: succeeded(runs.filter(({ pageCount }) => pageCount > 0)) };
+    },
+  });
+  while (world.advance(0));
+  assertMoved(world);
+  const { comparedPages, differentPages } = world.verification ?? assert.fail();
+  assert.deepEqual([comparedPages, differentPages], [PAGES, 1]);
+  assert.match(notes.join('\n'), new RegExp(`first in page ${damagedPage} `));
+  for (const block of blocks) assert.notEqual(typeof decodeDigests(encodeDigests(block)), 'string');
+  return blocks;
+}
+
+test('holes take few blocks, and a difference is found in the data, beside a hole and inside one', () => {
+  for (const page of [0, 99_999, 100_000, 500_000, PAGES - 1])
+    assert.ok(verified(100_000, page).length <= 21);
+});
+
+test('an older destination gets a digest for each page, in the blocks that it knows', () => {
+  const blocks = verified(100_000, 500_000, true);
+  assert.equal(blocks.length, Math.ceil(PAGES / DIGEST_BLOCK_PAGES));
+  for (const block of blocks)
+    assert.deepEqual(Object.keys(encodeDigests(block)), ['digests', 'runs']);
+  assert.ok(blocks.every((block) => block.length === 1));
 });

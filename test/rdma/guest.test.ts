@@ -2,6 +2,7 @@
  * Zero-copy RDMA of a running guest: one NIC reads its memory in place, and the other writes it to
  * its final location.
  */
+
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,6 +16,8 @@ import type {
   RoundReport,
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
+import type { Digests } from '../../src/ports/memory.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { DIGEST_KEY, MIB, pairUp } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
@@ -87,9 +90,9 @@ test('a guest that writes is moved from region to region, and runs on once no ca
     const copiedPages = target.regionCopiedBytes / 4096;
     assert.ok(copiedPages <= target.directRefusedPages, `${copiedPages} pages were copied`);
     await until(() => pair.source.counters().rdma.directStreams === 0);
-    const sent = await ask<Uint8Array>((done) => outgoing.digests(0, PAGES, done));
+    const sent = listDigests(await ask<Digests>((done) => outgoing.digests(0, PAGES, done)));
     const moved = await ask<Guest>((done) => incoming.resume(done));
-    const landed = await ask<Uint8Array>((done) => incoming.digests(0, PAGES, done));
+    const landed = listDigests(await ask<Digests>((done) => incoming.digests(0, PAGES, done)));
     assert.ok(Buffer.from(sent).equals(landed), 'what landed is what was sent');
     const before = await report(moved);
     await new Promise((resolve) => setTimeout(resolve, 500));

@@ -1,4 +1,5 @@
 /** The guarantees that the simulator's connections, bulk streams and guests give to the agents. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { OneRunner } from '../../sim/checkers/one-runner.ts';
@@ -17,6 +18,7 @@ import { simBulk } from '../../sim/transport/bulk.ts';
 import { SimTcp } from '../../sim/transport/tcp.ts';
 import type { TcpEnd, TcpEvent } from '../../sim/transport/tcp-end.ts';
 import type { BulkLink, BulkStream } from '../../src/ports/transport.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 
 const SECOND_US = 1_000_000;
 
@@ -190,7 +192,7 @@ describe('bulk streams', () => {
       const sender = sending.sendPages({ ...name, region: new SimRegion(source) }, (event) => {
         assert.equal(event.type, 'batchAcked');
         acked += 1;
-        assert.deepEqual(receiver.digests(0, 200), source.digests(0, 200, null));
+        assert.deepEqual(listDigests(receiver.digestTable()(0, 200)), source.digests(0, 200, null));
       });
       const all = new SimPageSet(200);
       all.addAll();

@@ -2,6 +2,7 @@
  * Sends pages with compression and deltas over real sockets. They must arrive intact, in fewer
  * bytes.
  */
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { writeSync } from 'node:fs';
@@ -15,6 +16,7 @@ import {
 } from '../../src/native.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import type { CodecPolicy, PageReceiver, PageSendCounters } from '../../src/ports/transport.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { assertEqualMemory, DIGEST_KEY, MIB, move, type Pair, pairUp } from './bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
@@ -297,7 +299,7 @@ class World {
     const expected = Buffer.from(digestPages(this.#from, 0, 2048));
     assert.ok(expected.equals(digestPages(this.#to, 0, 2048)), 'memory differs');
     const keyed = Buffer.from(digestPages(this.#from, 0, 2048, null, DIGEST_KEY));
-    assert.ok(keyed.equals(this.#receiver.digests(0, 2048)), 'digests differ');
+    assert.ok(keyed.equals(listDigests(this.#receiver.digestTable()(0, 2048))), 'digests differ');
     return counters;
   }
 

@@ -2,6 +2,7 @@
  * Two bulk transports joined by one link. They are native and on loopback, unless a `Ground`
  * provides others.
  */
+
 import assert from 'node:assert/strict';
 import {
   createPageSet,
@@ -21,6 +22,7 @@ import type {
   PageSendCounters,
   RefusedConnections,
 } from '../../src/ports/transport.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 
@@ -243,7 +245,7 @@ export async function move(
         counters,
         sourceDigests: digests(from, count),
         landedMemory: digests(to, count),
-        landedDigests: receiver.digests(0, count),
+        landedDigests: listDigests(receiver.digestTable()(0, count)),
         toldPages: [landed.size(), landedSince.size()] as const,
       };
       sender.close();

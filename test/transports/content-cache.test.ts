@@ -1,4 +1,5 @@
 /** Pages that a host has cached are not sent to it again. Uses real sockets and a real disk. */
+
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import {
@@ -23,6 +24,7 @@ import {
 } from '../../src/native.ts';
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
 import type { PageSendCounters } from '../../src/ports/transport.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { openContentCache } from '../../src/transports/content-cache.ts';
 import { until } from '../util/until.ts';
 import { assertEqualMemory, MIB, type Pair, pairUp } from './bulk-pair.ts';
@@ -302,7 +304,7 @@ async function moved(pair: Pair, image: Buffer): Promise<PageSendCounters> {
         reject(event.error);
         return;
       }
-      const landedDigests = receiver.digests(0, count);
+      const landedDigests = listDigests(receiver.digestTable()(0, count));
       const sourceDigests = digestPages(from, 0, count);
       const landedMemory = digestPages(to, 0, count);
       assertEqualMemory({ ...event, tookMs: 0, sourceDigests, landedMemory, landedDigests });

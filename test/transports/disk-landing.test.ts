@@ -18,6 +18,7 @@ import {
   digestPages,
   fillRegion,
 } from '../../src/native.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
 import { MIB, type Pair, pairUp } from './bulk-pair.ts';
@@ -54,7 +55,10 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
   await until(() => isAcked);
   assert.deepEqual(failures, []);
   const sent = Buffer.from(digestPages(from, 0, PAGES));
-  assert.ok(sent.equals(receiver.digests(0, PAGES)), 'what landed is what was sent');
+  assert.ok(
+    sent.equals(listDigests(receiver.digestTable()(0, PAGES))),
+    'what landed is what was sent',
+  );
   const image = new DiskImage(sizeBytes, null, fd);
   await image.scan(0, PAGES);
   const found = image.digests(0, PAGES - 1);

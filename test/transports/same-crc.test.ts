@@ -1,4 +1,5 @@
 /** Pages whose changes keep their CRC, over real sockets. Memory is judged byte by byte. */
+
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { readFileSync, writeSync } from 'node:fs';
@@ -13,6 +14,7 @@ import {
 } from '../../src/native.ts';
 import type { DigestKey } from '../../src/ports/memory.ts';
 import type { CodecPolicy } from '../../src/ports/transport.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
 import { DIGEST_KEY, pairUp, someKeys } from './bulk-pair.ts';
 
@@ -58,7 +60,10 @@ async function openTransfer(t: TestContext, setting: Setting) {
   const assertEqual = () => {
     assert.ok(bytesOf(from).equals(bytesOf(to)), 'memory differs');
     const expected = digestPages(from, 0, PAGES, null, digestKey);
-    assert.ok(Buffer.from(expected).equals(receiver.digests(0, PAGES)), 'digests differ');
+    assert.ok(
+      Buffer.from(expected).equals(listDigests(receiver.digestTable()(0, PAGES))),
+      'digests differ',
+    );
   };
   await send(ALL);
   return { from, to, sender, receiver, send, bytesOf, assertEqual };

@@ -1,4 +1,5 @@
 /** Zero-copy chunks over TCP, through a relay that can hold back or damage what the source sends. */
+
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { fstatSync, readFileSync, writeSync } from 'node:fs';
@@ -12,6 +13,7 @@ import {
   joinRegions,
 } from '../../src/native.ts';
 import type { DigestKey } from '../../src/ports/memory.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { until } from '../util/until.ts';
 import { DIGEST_KEY, dialJoined, type PairOptions, pairUp, someKeys } from './bulk-pair.ts';
 
@@ -117,7 +119,10 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
   const assertEqual = () => {
     assert.ok(bytesOf(from).equals(bytesOf(to)), 'memory differs');
     const expected = digestPages(from, 0, PAGES, null, digestKey);
-    assert.ok(Buffer.from(expected).equals(receiver.digests(0, PAGES)), 'digests differ');
+    assert.ok(
+      Buffer.from(expected).equals(listDigests(receiver.digestTable()(0, PAGES))),
+      'digests differ',
+    );
   };
   return { pair, from, to, sender, receiver, dial, send, sendHeld, bytesOf, assertEqual };
 }

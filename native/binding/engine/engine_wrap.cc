@@ -17,6 +17,7 @@
 #include "binding/codec_policy.h"
 #include "binding/disk_binding.h"
 #include "binding/engine/arguments.h"
+#include "binding/memory/digest_binding.h"
 #include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
@@ -127,7 +128,7 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),
                       InstanceMethod<&EngineWrap::HasLanded>("hasLanded"),
-                      InstanceMethod<&EngineWrap::Digests>("digests"),
+                      InstanceMethod<&EngineWrap::DigestTable>("digestTable"),
                       InstanceMethod<&EngineWrap::TakeLanded>("takeLanded"),
                       InstanceMethod<&EngineWrap::CloseTransfer>("closeTransfer"),
                       InstanceMethod<&EngineWrap::Close>("close")});
@@ -559,18 +560,11 @@ Napi::Value EngineWrap::HasLanded(const Napi::CallbackInfo& info) {
   return Napi::Boolean::New(info.Env(), receiver->HasLanded(Wide(info, 1)));
 }
 
-Napi::Value EngineWrap::Digests(const Napi::CallbackInfo& info) {
+Napi::Value EngineWrap::DigestTable(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
   auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
   if (receiver == nullptr) return info.Env().Null();
-  const PageDigests& all = receiver->digests();
-  const uint64_t first = Wide(info, 1), count = Wide(info, 2);
-  if (first > all.size() || count > all.size() - first) {
-    throw Napi::RangeError::New(info.Env(), "pages outside of the region");
-  }
-  auto out = Napi::Buffer<PageDigest>::New(info.Env(), count);
-  all.Copy(first, count, out.Data());
-  return out;
+  return WrapDigestTable(info.Env(), receiver->digests().Share(info[1].ToBoolean()));
 }
 
 // takeLanded(transfer, into): adds the pages received since the last call to the PageSet `into`.

@@ -54,7 +54,7 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value SendCounters(const Napi::CallbackInfo& info);
   Napi::Value ReceiveCounters(const Napi::CallbackInfo& info);
   Napi::Value HasLanded(const Napi::CallbackInfo& info);
-  Napi::Value Digests(const Napi::CallbackInfo& info);
+  Napi::Value DigestTable(const Napi::CallbackInfo& info);
   Napi::Value TakeLanded(const Napi::CallbackInfo& info);
   void CloseTransfer(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);

@@ -3,6 +3,7 @@
 #include <cstring>
 #include <string>
 
+#include "binding/memory/digest_binding.h"
 #include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
@@ -11,7 +12,6 @@
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"
-#include "memory/process_digests.h"
 #include "memory/tracking/file_holes.h"
 #include "memory/tracking/tracking_probe.h"
 
@@ -105,20 +105,6 @@ Napi::Value DigestPages(const Napi::CallbackInfo& info) {
     std::memcpy(digests.Data() + i * sizeof digest, &digest, sizeof digest);
   }
   return digests;
-}
-
-// JavaScript function digestProcessPages(pid, address, pageCount, key or null): returns a 64-bit
-// digest of each page in a range of another process's memory.
-Napi::Value DigestPagesOfProcess(const Napi::CallbackInfo& info) {
-  bool lossless = false;
-  const pid_t pid = info[0].As<Napi::Number>();
-  const uint64_t address = info[1].As<Napi::BigInt>().Uint64Value(&lossless);
-  const uint32_t count = info[2].As<Napi::Number>();
-  return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    const std::vector<PageDigest> digests =
-        DigestProcessPages(DigesterOf(info[3]), pid, address, count);
-    return Napi::Buffer<PageDigest>::Copy(info.Env(), digests.data(), digests.size());
-  });
 }
 
 PageHasher HasherOf(const Napi::Value& value) {
@@ -278,6 +264,7 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   RegionWrap::Register(env, exports);
   PageSetWrap::Register(env, exports);
   TrackerWrap::Register(env, exports);
+  RegisterDigests(env, exports);
   exports.Set("createRegion", Napi::Function::New<CreateRegion>(env));
   exports.Set("createTransparentRegion", Napi::Function::New<CreateTransparent>(env));
   exports.Set("mapRegion", Napi::Function::New<MapRegion>(env));
@@ -285,7 +272,6 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   exports.Set("hashPages", Napi::Function::New<HashPages>(env));
   exports.Set("removeEqualPages", Napi::Function::New<RemoveEqualPages>(env));
   exports.Set("digestPages", Napi::Function::New<DigestPages>(env));
-  exports.Set("digestProcessPages", Napi::Function::New<DigestPagesOfProcess>(env));
   exports.Set("addHoles", Napi::Function::New<AddFileHoles>(env));
   exports.Set("probeWriteTracking", Napi::Function::New<TryWriteTracking>(env));
   exports.Set("fillRegion", Napi::Function::New<FillRegion>(env));

@@ -51,6 +51,7 @@ void TrackerWrap::Register(Napi::Env env, Napi::Object exports) {
                           {InstanceAccessor<&TrackerWrap::Backend>("backend", napi_enumerable),
                            InstanceMethod<&TrackerWrap::Scan>("scan"),
                            InstanceMethod<&TrackerWrap::TrackNextSlice>("trackNextSlice"),
+                           InstanceMethod<&TrackerWrap::Stop>("stop"),
                            InstanceMethod<&TrackerWrap::Close>("close")}));
 }
 
@@ -106,6 +107,15 @@ Napi::Value TrackerWrap::TrackNextSlice(const Napi::CallbackInfo& info) {
   });
 }
 
-void TrackerWrap::Close(const Napi::CallbackInfo&) { tracker_.reset(); }
+void TrackerWrap::Stop(const Napi::CallbackInfo&) {
+  if (tracker_ == nullptr) return;
+  tracker_->Stop();
+  stopped_ = std::move(tracker_);
+}
+
+void TrackerWrap::Close(const Napi::CallbackInfo&) {
+  tracker_.reset();
+  stopped_.reset();
+}
 
 }  // namespace dwcp

@@ -20,10 +20,12 @@ class TrackerWrap : public Napi::ObjectWrap<TrackerWrap> {
   Napi::Value Backend(const Napi::CallbackInfo& info);
   Napi::Value Scan(const Napi::CallbackInfo& info);
   Napi::Value TrackNextSlice(const Napi::CallbackInfo& info);
+  void Stop(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
   DirtyTracker& Tracker(const Napi::CallbackInfo& info) const;
 
   std::unique_ptr<DirtyTracker> tracker_;
+  std::unique_ptr<DirtyTracker> stopped_;
 };
 
 }  // namespace dwcp

@@ -30,6 +30,9 @@ class DirtyTracker {
   // Does the first scan's work for the next slice of the memory alone, so that later scans add its
   // pages only if they were written. Adds nothing after the last slice, or without slices.
   virtual void TrackNextSlice(PageSet* /*into*/) {}
+  // Lets go of the memory, but leaves the process write-protected until the tracker is destroyed.
+  // No other call may follow.
+  virtual void Stop() {}
 };
 
 // Tracks writes that process `pid` makes through its own mapping of the region at `address`. Throws

@@ -14,22 +14,6 @@
 namespace dwcp {
 namespace {
 
-struct Request {
-  uint64_t size;
-  uint64_t flags;
-  uint64_t start;
-  uint64_t end;
-  uint64_t walk_end;
-  uint64_t ranges;
-  uint64_t ranges_count;
-  uint64_t pages_max;
-  uint64_t category_inverted;
-  uint64_t category_mask;
-  uint64_t category_any_of;
-  uint64_t return_mask;
-};
-
-constexpr unsigned long kPagemapScan = _IOWR('f', 16, Request);
 constexpr uint64_t kWriteProtectMatching = 1 << 0;
 constexpr uint64_t kCheckWriteProtectAsync = 1 << 1;
 constexpr uint64_t kPageIsWritten = 1 << 1;
@@ -62,7 +46,7 @@ WrittenPages::WrittenPages(pid_t pid, uint64_t address, uint64_t size_bytes)
 WrittenPages::~WrittenPages() { close(fd_); }
 
 int WrittenPages::Ask(uint64_t* start, uint64_t end, const Look& look) {
-  Request request{};
+  pagemap::Request request{};
   request.size = sizeof request;
   request.flags = look.flags;
   request.start = *start;
@@ -72,7 +56,7 @@ int WrittenPages::Ask(uint64_t* start, uint64_t end, const Look& look) {
   request.category_inverted = look.inverted;
   request.category_mask = look.mask;
   request.return_mask = look.mask;
-  const int found = ioctl(fd_, kPagemapScan, &request);
+  const int found = ioctl(fd_, pagemap::kScan, &request);
   if (found >= 0) *start = request.walk_end;
   return found;
 }

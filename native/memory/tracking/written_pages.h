@@ -7,6 +7,8 @@
 #include <functional>
 #include <vector>
 
+#include "memory/tracking/pagemap_scan.h"
+
 namespace dwcp {
 
 class WrittenPages {
@@ -30,12 +32,7 @@ class WrittenPages {
   uint64_t ScanMissingTables(const Found& found);
 
  private:
-  // Linux 6.7's uapi, which Debian 12's headers do not have yet.
-  struct Range {
-    uint64_t start;
-    uint64_t end;
-    uint64_t categories;
-  };
+  using Range = pagemap::Range;
 
   struct Look {
     uint64_t flags;

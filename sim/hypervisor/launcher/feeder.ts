@@ -99,7 +99,7 @@ export class SimFeeder implements Feeder {
       if (type === RECORD.page) memory.land(value, body);
       if (type === RECORD.zeroPage) memory.land(value, null);
     }
-    return (firstPage, pageCount) => memory.digests(firstPage, pageCount, digestKey);
+    return (firstPage, pageCount) => memory.runs(firstPage, pageCount, digestKey);
   }
 
   close(): void {

@@ -10,7 +10,7 @@ import type {
   LaunchedQemu,
 } from '../../../src/ports/qemu/launch.ts';
 import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
-import type { DestinationRam } from '../../../src/ports/vmm/ram.ts';
+import type { DestinationRam, RamDigests } from '../../../src/ports/vmm/ram.ts';
 import type { MigrationSettings } from '../../../src/protocols/vmm/settings.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, succeeded } from '../../../src/util/errors.ts';
@@ -22,6 +22,7 @@ import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { recordQemu } from '../qemu/run-directory.ts';
 import { simQemuGuest } from '../source/guest.ts';
+import { simRamDigests } from '../source/memory.ts';
 import { troubleDestination } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
 
@@ -137,8 +138,8 @@ export class SimSlot implements DestinationSlot {
     return { secrets: {}, close: () => {} };
   }
 
-  readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array {
-    return this.#qemu().memory.digests(firstPage, pageCount, key);
+  openDigests(key: DigestKey): RamDigests {
+    return simRamDigests(this.#guests, () => this.#qemu(), key);
   }
 
   close(): void {

@@ -20,7 +20,7 @@ import { unmetOn } from '../needs.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import { SimQemu } from '../qemu/qemu.ts';
 import { dataDirOf } from '../record-files.ts';
-import { pageCarrier, simSourceMemory } from '../source/memory.ts';
+import { pageCarrier, simRamDigests, simSourceMemory } from '../source/memory.ts';
 import { ended, SimConnection } from './connection.ts';
 import { Keepers } from './keepers.ts';
 import { SimLibvirtd } from './libvirtd.ts';
@@ -144,8 +144,8 @@ export class LibvirtMachine {
         simSourceMemory(guests, process).openDigests(key, done);
       },
       openFeeder: (options) => new SimFeeder(guests, options),
-      readDigests: (pid, { digestKey }, firstPage, pageCount) =>
-        living(this.qemu(pid)).memory.digests(firstPage, pageCount, digestKey),
+      openArrivedDigests: (pid, { digestKey }) =>
+        simRamDigests(guests, () => living(this.qemu(pid)), digestKey),
     };
   }
 }

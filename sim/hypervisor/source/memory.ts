@@ -1,14 +1,15 @@
 /** The `SourceMemory` port over the QEMU model. */
 
 import { passThrough } from '../../../src/hypervisors/vmm/carrier.ts';
+import type { DigestKey } from '../../../src/ports/memory.ts';
 import type { SourceMemory } from '../../../src/ports/qemu/guest.ts';
 import type { Carrier, CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
-import type { TrackedRam } from '../../../src/ports/vmm/ram.ts';
+import type { RamDigests, TrackedRam } from '../../../src/ports/vmm/ram.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
 import { type HostGuests, living } from '../host-guests.ts';
-import { SimRegion } from '../memory.ts';
+import { type SimMemory, SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
@@ -23,17 +24,22 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
     trackRam: (done) => guests.answer(done, () => attempt(() => track(process))),
     openDigests: (key, done) =>
       guests.answer(done, () =>
-        succeeded({
-          uncompared: null,
-          read: (firstPage, pageCount, read) =>
-            guests.answer(read, () =>
-              attempt(() => living(qemu).memory.digests(firstPage, pageCount, key)),
-            ),
-          close: () => {},
-        }),
+        succeeded({ ...simRamDigests(guests, () => living(qemu), key), uncompared: null }),
       ),
     openPageCarrier: (options) => pageCarrier(guests, qemu, options),
     shareKeptDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),
+  };
+}
+
+export function simRamDigests(
+  guests: HostGuests,
+  qemu: () => { readonly memory: SimMemory },
+  key: DigestKey,
+): RamDigests {
+  return {
+    read: (firstPage, pageCount, done) =>
+      guests.answer(done, () => attempt(() => qemu().memory.runs(firstPage, pageCount, key))),
+    close: () => {},
   };
 }
 

@@ -1,13 +1,18 @@
 /** Writes received pages into a region, and refuses those that cannot be reconstructed. */
 import { LinkReceiveCore, RefusalLog } from '../../../src/native.ts';
-import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../src/ports/memory.ts';
+import {
+  type DigestKey,
+  type DigestTable,
+  PAGE_DIGEST_BYTES,
+  type PageSet,
+} from '../../../src/ports/memory.ts';
 import type {
   PageReceiveCounters,
   PageReceiver,
   ReceiveEvent,
 } from '../../../src/ports/transport.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import { PAGE_BYTES, SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
+import { PAGE_BYTES, runsOf, SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
 import { fingerprintOf, wordsOf, ZERO_CONTENT } from './fingerprint.ts';
 import type { ByteChunk, ChunkName, PageChunk, PageRecord } from './frame.ts';
 import type { Ack, Receiving, TransferHost } from './sending.ts';
@@ -75,12 +80,13 @@ export class PageReceiving implements Receiving, PageReceiver {
     return Object.assign(this.#core.ack(), { refused: this.refusals.total() });
   }
 
-  digests(firstPage: number, pageCount: number): Uint8Array {
+  digestTable({ isFinal = false }: { readonly isFinal?: boolean } = {}): DigestTable {
     if (this.#isClosed) throw new DwcpError('ERR_DWCP_CLOSED', 'the transfer was closed');
-    return this.#digests.slice(
-      firstPage * PAGE_DIGEST_BYTES,
-      (firstPage + pageCount) * PAGE_DIGEST_BYTES,
-    );
+    const table = isFinal ? this.#digests.slice() : this.#digests;
+    return (firstPage, pageCount) => {
+      const from = firstPage * PAGE_DIGEST_BYTES;
+      return runsOf(table.subarray(from, from + pageCount * PAGE_DIGEST_BYTES));
+    };
   }
 
   takeLanded(into: PageSet): void {

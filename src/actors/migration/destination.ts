@@ -11,6 +11,7 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
+import type { Digests } from '../../ports/memory.ts';
 import {
   type DestinationEffect,
   type DestinationInput,
@@ -243,7 +244,7 @@ export class DestinationSession {
       }
       case 'digests': {
         const { firstPage, pageCount } = effect;
-        const done = context.completion<Uint8Array>((outcome) =>
+        const done = context.completion<Digests>((outcome) =>
           toInput({ type: 'digests', firstPage, outcome }),
         );
         return context.effect(() => this.#digests(firstPage, pageCount, done));
@@ -346,7 +347,7 @@ export class DestinationSession {
     return onceWritable((text) => this.#options.log('warning', text), done);
   }
 
-  #digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  #digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     if (this.#incoming !== null) return this.#incoming.digests(firstPage, pageCount, done);
     done(
       failed(

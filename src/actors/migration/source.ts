@@ -5,6 +5,7 @@
 
 import type { dwcp } from '#wire';
 import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
+import type { Digests } from '../../ports/memory.ts';
 import { attemptIn, termsOfAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
 import type { PlainOperation } from '../../protocols/migration/source/types.ts';
@@ -295,7 +296,7 @@ export class SourceSession {
       }
       case 'digests': {
         const { firstPage, pageCount } = effect;
-        const answered = context.completion<Uint8Array>((outcome) =>
+        const answered = context.completion<Digests>((outcome) =>
           toInput({ type: 'digests', firstPage, outcome }),
         );
         return context.effect(() => opened(outgoing).digests(firstPage, pageCount, answered));

@@ -6,12 +6,10 @@
 import { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
-import { DIGEST_KEY_BYTES, PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
+import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
 import type { Remarks } from '../../ports/remarks.ts';
-import { foldDigests, unfoldDigests } from '../../protocols/migration/equal-digests.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
-  DIGEST_BLOCK_PAGES,
   type MigrationMessage,
   type MigrationTerms,
   RECEIVED_BLOCK_PAGES,
@@ -22,6 +20,7 @@ import { unreachable } from '../../util/assert.ts';
 import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName as guestNameForm } from '../../util/input/name.ts';
+import { decodeDigests, encodeDigests } from './digest-wire.ts';
 
 const JSON_BYTES_MAX = 64 * 1024;
 const MACHINE_KEYS_MAX = 256;
@@ -63,10 +62,12 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       return { prepareRequest: encodeTerms(message.terms) };
     }
     case 'prepareReply': {
-      const { outcome, usesDigestKey = false, canRecheck = null } = message;
+      const { outcome, usesDigestKey = false, takesDigestRuns = null, canRecheck = null } = message;
       if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
       const endpointJson = JSON.stringify(outcome.value);
-      return { prepareReply: { migrationId, endpointJson, usesDigestKey, canRecheck } };
+      return {
+        prepareReply: { migrationId, endpointJson, usesDigestKey, takesDigestRuns, canRecheck },
+      };
     }
     case 'recheck':
       return { recheck: { migrationId, serial: message.serial } };
@@ -119,8 +120,7 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       return { abort: { migrationId, errorCode: message.errorCode, reason: message.reason } };
     case 'digestBlock': {
       const { firstPage, digests, last } = message;
-      const told = message.isOfDisk ? foldDigests(digests) : { digests };
-      return { digestBlock: { migrationId, firstPage, ...told, last } };
+      return { digestBlock: { migrationId, firstPage, ...encodeDigests(digests), last } };
     }
     case 'verifyResult':
       return {
@@ -321,17 +321,13 @@ function decodeReply(reply: dwcp.IPrepareReply): MigrationMessage {
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
   const keyed = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
   const held = reply.canRecheck ? ({ canRecheck: true } as const) : {};
-  return { type: 'prepareReply', outcome: succeeded(endpoint), ...keyed, ...held };
+  const runs = reply.takesDigestRuns ? ({ takesDigestRuns: true } as const) : {};
+  return { type: 'prepareReply', outcome: succeeded(endpoint), ...keyed, ...runs, ...held };
 }
 
 function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage {
-  const digests = unfoldDigests(block.digests ?? new Uint8Array(), block.equalPages ?? 0);
-  check(
-    digests.length > 0 &&
-      digests.length % PAGE_DIGEST_BYTES === 0 &&
-      digests.length <= DIGEST_BLOCK_PAGES * PAGE_DIGEST_BYTES,
-    `a list of memory checksums of ${digests.length} bytes`,
-  );
+  const digests = decodeDigests(block);
+  if (typeof digests === 'string') check(false, digests);
   return {
     type: 'digestBlock',
     firstPage: integer(block.firstPage, 'firstPage'),

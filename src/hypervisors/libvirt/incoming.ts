@@ -19,9 +19,11 @@ import {
   type Snapshot,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
+import type { Digests, DigestTable } from '../../ports/memory.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import type { ByteReceiveEvent, StorageOffer } from '../../ports/transport.ts';
 import type { Feeder } from '../../ports/vmm/feeder.ts';
+import type { RamDigests } from '../../ports/vmm/ram.ts';
 import { emulatedTpms, keepingTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
 import {
@@ -167,7 +169,8 @@ export class DomainIncoming implements IncomingGuest {
   #hasLoaded = false;
   #isClosed = false;
   /** The digests of the pages as they arrived, for verification after the VM has resumed. */
-  #kept: ((firstPage: number, pageCount: number) => Uint8Array) | null = null;
+  #kept: DigestTable | null = null;
+  #ram: RamDigests | null = null;
 
   /** Throws when the link is closed. */
   constructor(
@@ -210,11 +213,25 @@ export class DomainIncoming implements IncomingGuest {
     this.#answer(done, error === null ? attempt(() => this.#memory?.revoke()) : failed(error));
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    this.#answer(
-      done,
-      attempt(() => this.#digests(firstPage, pageCount)),
-    );
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
+    if (this.#memory !== null && !this.#isClosed)
+      return this.#memory.digests(firstPage, pageCount, done);
+    const landed = this.#isClosed ? this.#kept : this.#feeder.fedDigests();
+    if (landed !== null)
+      return this.#answer(
+        done,
+        attempt(() => landed(firstPage, pageCount)),
+      );
+    const { host, pid, note } = this.#domain;
+    if (!this.#isClosed && note.incoming?.isFinishing === false) {
+      this.#ram ??= host.streams.openArrivedDigests(pid, this.#options);
+      return this.#ram.read(firstPage, pageCount, done);
+    }
+    const what =
+      "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
+    const hint =
+      'The VM runs at the destination; only its verification is missing. Use --verify strict to verify before the switchover.';
+    this.#answer(done, failed(new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint })));
   }
 
   resume(done: Completion<Guest>): void {
@@ -244,20 +261,6 @@ export class DomainIncoming implements IncomingGuest {
     this.#guest.kill((killed) => {
       this.#close();
       done(killed);
-    });
-  }
-
-  #digests(firstPage: number, pageCount: number): Uint8Array {
-    const { host, pid } = this.#domain;
-    if (this.#memory !== null && !this.#isClosed) return this.#memory.digests(firstPage, pageCount);
-    const landed = this.#isClosed ? this.#kept : this.#feeder.fedDigests();
-    if (landed !== null) return landed(firstPage, pageCount);
-    if (this.#domain.note.incoming?.isFinishing === false)
-      return host.streams.readDigests(pid, this.#options, firstPage, pageCount);
-    const what =
-      "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-      hint: 'The VM runs at the destination; only its verification is missing. Use --verify strict to verify before the switchover.',
     });
   }
 
@@ -297,6 +300,7 @@ export class DomainIncoming implements IncomingGuest {
     this.#feeder.close();
     this.#disks.close();
     this.#memory?.close();
+    this.#ram?.close();
     this.#socket.remove();
   }
 

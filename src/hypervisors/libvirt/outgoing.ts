@@ -9,6 +9,7 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { Begun } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
+import type { Digests } from '../../ports/memory.ts';
 import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../ports/vmm/ram.ts';
 import {
@@ -190,7 +191,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#request({ type: 'fence' }, done);
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const { digests } = this.#opened;
     assert(digests !== null, 'whoever sends the RAM also digests it');
     digests.read(firstPage, pageCount, done);

@@ -10,9 +10,16 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
-import { type DigestKey, PAGE_DIGEST_BYTES, type Region } from '../../ports/memory.ts';
+import {
+  type DigestKey,
+  type Digests,
+  type DigestTable,
+  PAGE_DIGEST_BYTES,
+  type Region,
+} from '../../ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
+import { listDigests, listedRun } from '../../protocols/migration/digest-runs.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import type { MemoryGuest } from './guest.ts';
@@ -47,6 +54,7 @@ export class MemoryIncoming implements IncomingGuest {
    * of pages, and its key is the block's first page.
    */
   readonly #before = new Map<number, Uint8Array>();
+  #table: DigestTable | null = null;
   #isResumed = false;
 
   constructor(guest: MemoryGuest, process: MemoryProcess, options: MemoryIncomingOptions) {
@@ -68,6 +76,7 @@ export class MemoryIncoming implements IncomingGuest {
     this.#closeReceiver = () => {
       if (!isOpen) return;
       isOpen = false;
+      this.#table = null;
       this.#receiver.close();
       region.close();
     };
@@ -96,7 +105,7 @@ export class MemoryIncoming implements IncomingGuest {
     this.#host.later(() => done(outcome));
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const digests = this.#landed(firstPage, pageCount);
     this.#host.later(() => done(digests));
     const isLast = (firstPage + pageCount) * PAGE_BYTES >= this.#guest.description.memoryBytes;
@@ -125,12 +134,15 @@ export class MemoryIncoming implements IncomingGuest {
     this.#host.later(() => done(succeeded(this.#guest)));
   }
 
-  /** The digests of the received pages. The link stores them, so they are lost when it closes. */
-  #landed(firstPage: number, pageCount: number): Outcome<Uint8Array> {
+  /** The digests of the received pages. They are lost if the link closes before the first is read. */
+  #landed(firstPage: number, pageCount: number): Outcome<Digests> {
     try {
-      const digests = this.#receiver.digests(firstPage, pageCount);
+      this.#table ??= this.#receiver.digestTable();
+      const landed = this.#table(firstPage, pageCount);
+      if (this.#before.size === 0) return succeeded(landed);
+      const digests = listDigests(landed);
       for (const [first, before] of this.#before) fillIn(digests, firstPage, before, first);
-      return succeeded(digests);
+      return succeeded([listedRun(digests)]);
     } catch (cause) {
       return failed(
         new DwcpError(

@@ -10,6 +10,7 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../ports/hypervisor.ts';
+import type { Digests } from '../../ports/memory.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { PageRounds } from '../page-rounds.ts';
@@ -90,7 +91,7 @@ export class MemoryOutgoing implements OutgoingMigration {
     );
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     this.#rounds.digests(firstPage, pageCount, done);
   }
 

@@ -1,7 +1,15 @@
 /** The real `PageHost`: hashes and compares guest pages with the native addon. */
+
 import { randomBytes } from 'node:crypto';
-import { createPageSet, digestPages, hashPages, removeEqualPages } from '../../native.ts';
+import {
+  createPageSet,
+  digestPages,
+  hashPages,
+  removeEqualPages,
+  scanDigests,
+} from '../../native.ts';
 import type { PageHost } from '../../ports/memory-process.ts';
+import { complete } from '../../util/promised.ts';
 
 export const nativePageHost: PageHost = {
   nowUs: () => performance.now() * 1000,
@@ -9,6 +17,8 @@ export const nativePageHost: PageHost = {
   randomBytes,
   createPageSet,
   digestPages,
+  scanDigests: (region, firstPage, pageCount, key, done) =>
+    complete(() => scanDigests({ region }, firstPage, pageCount, key), done),
   hashPages,
   removeEqualPages,
 };

@@ -29,16 +29,17 @@ export function filledBytes(pid: number, root: string = '/'): number {
   }
 }
 
-/**
- * The entries of `/proc/PID/smaps` for the mappings of these files. The kernel walks all page tables
- * to write them, which is too slow for the event loop.
- */
-export async function usageOf(pid: number, files: readonly Mapping[]): Promise<readonly string[]> {
+/** The kernel walks all page tables to write this file, which is too slow for the event loop. */
+export async function readSmaps(pid: number): Promise<string> {
   const text = await withFile(`/proc/${pid}/smaps`, 'r', ({ fd }) =>
     readPieces(fd, [0], Number.MAX_SAFE_INTEGER),
   );
-  return text
-    .toString('latin1')
+  return text.toString('latin1');
+}
+
+/** The entries of `/proc/PID/smaps` for the mappings of these files. */
+export async function usageOf(pid: number, files: readonly Mapping[]): Promise<readonly string[]> {
+  return (await readSmaps(pid))
     .split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m)
     .filter((entry) => files.some(({ device, inode }) => entry.includes(` ${device} ${inode} `)));
 }

@@ -11,7 +11,7 @@ import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmet } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
-import type { MemoryDigests } from '../vmm/ram.ts';
+import type { MemoryDigests, RamDigests } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
 import type { DomainRam } from './memory.ts';
@@ -165,6 +165,6 @@ export interface DomainStreams {
   openDigests(vm: StreamedVm, key: DigestKey, done: Completion<MemoryDigests>): void;
   /** As `DestinationSlot.openFeeder`. */
   openFeeder(options: FeederOptions, pid: number): Feeder;
-  /** Digests of a destination QEMU's own memory. Throws when it cannot be read. */
-  readDigests(pid: number, of: IncomingOptions, firstPage: number, pageCount: number): Uint8Array;
+  /** Digests of a destination QEMU's own memory. */
+  openArrivedDigests(pid: number, of: IncomingOptions): RamDigests;
 }

@@ -9,7 +9,7 @@ import type { DigestKey } from '../memory.ts';
 import type { Remarks } from '../remarks.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { QemuProcess } from '../vmm/process.ts';
-import type { DestinationRam } from '../vmm/ram.ts';
+import type { DestinationRam, RamDigests } from '../vmm/ram.ts';
 
 export interface QemuLauncher {
   /**
@@ -97,8 +97,8 @@ export interface DestinationSlot {
    * block of such a disk as a reference to that block.
    */
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer;
-  /** Digests of the current QEMU's own memory. Throws `ERR_DWCP_UNSUPPORTED` when it cannot be read. */
-  readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
+  /** Digests of the current QEMU's own memory. */
+  openDigests(key: DigestKey): RamDigests;
   /** Closes the agent's handles to the RAM. A live QEMU keeps its own. Idempotent. */
   close(): void;
   /** Closes the RAM, kills the incoming VM's QEMUs and removes their run directory. */

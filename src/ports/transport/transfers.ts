@@ -2,7 +2,7 @@
  * The two kinds of data transfer to a peer: pages of a memory region, or bytes of a local socket.
  */
 import type { DwcpError } from '../../util/errors.ts';
-import type { DigestKey, PageSet, Region } from '../memory.ts';
+import type { DigestKey, DigestTable, PageSet, Region } from '../memory.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
 
 /**
@@ -92,10 +92,11 @@ export interface PageReceiveOptions extends TransferName {
 
 export interface PageReceiver {
   /**
-   * Returns a digest of `PAGE_DIGEST_BYTES` for each page, as it was written to the region. A page
-   * that never arrived has a digest of all ones.
+   * The digest of each page, as it was written to the region. The table is not a copy, and stays
+   * valid after `close`. With `isFinal`, pages that arrive later do not change it. Throws if the
+   * transfer is closed.
    */
-  digests(firstPage: number, pageCount: number): Uint8Array;
+  digestTable(options?: { readonly isFinal?: boolean }): DigestTable;
   /**
    * Adds to `into` the pages that were written to the region since the last call. A page that is
    * still being written appears in a later call.

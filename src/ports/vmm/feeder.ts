@@ -1,6 +1,7 @@
 /** The destination's end of QEMU's migration stream. */
 
 import type { IncomingOptions } from '../hypervisor.ts';
+import type { DigestTable } from '../memory.ts';
 import type { ByteReceiveEvent, DedicatedConnection } from '../transport.ts';
 
 export interface FeederOptions {
@@ -30,9 +31,9 @@ export interface Feeder {
   /** Directs the stream to a replacement QEMU. Throws if none listens, or the stream has begun. */
   replace(qemuPath: string): void;
   /**
-   * Returns a snapshot of the digests of the RAM that was fed to QEMU, which stays valid after
+   * Returns the digests of the RAM that was fed to QEMU, which stay valid after
    * `close`. Null before QEMU has all of its RAM, and when the stream could not be parsed.
    */
-  fedDigests(): ((firstPage: number, pageCount: number) => Uint8Array) | null;
+  fedDigests(): DigestTable | null;
   close(): void;
 }

@@ -1,7 +1,7 @@
 /** The RAM of a QEMU process, as the two sides of a migration reach it. */
 
 import type { Completion } from '../../util/errors.ts';
-import type { DirtyTracker, PageSet, Region } from '../memory.ts';
+import type { Digests, DirtyTracker, PageSet, Region } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
 
 export interface RamRegion extends Region {
@@ -36,13 +36,17 @@ export interface TrackedRam {
   readonly checkLeftOut: (done: Completion<void>) => void;
 }
 
-export interface MemoryDigests {
+/** Digests a QEMU's RAM as it is now. Fails with `ERR_DWCP_UNSUPPORTED` if it cannot be read. */
+export interface RamDigests {
+  read(firstPage: number, pageCount: number, done: Completion<Digests>): void;
+  close(): void;
+}
+
+export interface MemoryDigests extends RamDigests {
   /** The RAM blocks that the digests cover, in their order, if there are several. */
   readonly blocks?: readonly string[];
   /**
    * A message that says which guest memory these digests do not cover, or null if they cover all.
    */
   readonly uncompared: string | null;
-  read(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
-  close(): void;
 }

@@ -9,6 +9,7 @@
  * The replicated log says who owns the VM. Each host acts only on entries that it has applied,
  * never on a clock, an error or a statement from the peer.
  */
+
 import { ABILITIES } from '../../ports/guest-kinds.ts';
 import type {
   DiskDescription,
@@ -16,14 +17,20 @@ import type {
   GuestReference,
   IncomingEndpoint,
 } from '../../ports/hypervisor.ts';
+import type { Digests } from '../../ports/memory.ts';
 import type { MigrateOptions } from '../../ports/move.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
 
 export type VerifyMode = 'after' | 'strict' | 'off';
 
-/** Pages per DigestBlock: 64 KiB of digests, well under a control frame. */
+/**
+ * The most digests in a DigestBlock: 64 KiB, well under a control frame. A destination without
+ * `takesDigestRuns` takes no more pages than that either.
+ */
 export const DIGEST_BLOCK_PAGES = 8192;
+/** The most pages that a host digests at a time, and that the runs of a block may cover: 512 MiB. */
+export const DIGEST_PIECE_PAGES = 131_072;
 /**
  * The limit on unanswered digest blocks, so that a slow destination never fills the control
  * channel.
@@ -90,6 +97,11 @@ export type MigrationMessage =
        * key.
        */
       readonly usesDigestKey?: true;
+      /**
+       * The destination takes a `digestBlock` of several runs. An older release takes one run, and a
+       * repeat only for a disk.
+       */
+      readonly takesDigestRuns?: true;
       /** The destination of a held migration answers `recheck`. An older release does not. */
       readonly canRecheck?: true;
     }
@@ -149,13 +161,8 @@ export type MigrationMessage =
   | {
       readonly type: 'digestBlock';
       readonly firstPage: number;
-      readonly digests: Uint8Array;
+      readonly digests: Digests;
       readonly last: boolean;
-      /**
-       * These digests are of disk pages. If all are identical (as for holes), they may be sent as
-       * one digest. Every release that can migrate disks can decode that form.
-       */
-      readonly isOfDisk?: true;
     }
   /** The counts are cumulative. The message that covers every page is the final result. */
   | {

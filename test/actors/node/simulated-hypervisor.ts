@@ -15,6 +15,7 @@ import type {
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
+import { listedRun } from '../../../src/protocols/migration/digest-runs.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 
 /** One copy of a guest on one host. It stands in for the guest's process. */
@@ -74,7 +75,7 @@ export class SimulatedHypervisor implements Hypervisor {
       reference: copy.reference,
       loaded: (loaded) => this.#answer(loaded, undefined),
       digests: (firstPage, pageCount, answered) =>
-        this.#answer(answered, this.#digests(firstPage, pageCount)),
+        this.#answer(answered, [listedRun(this.#digests(firstPage, pageCount))]),
       resume: (resumed) => {
         copy.state = 'running';
         this.#answer(resumed, this.#guest(copy));
@@ -156,7 +157,7 @@ export class SimulatedHypervisor implements Hypervisor {
       },
       fence: (done) => become('fenced', done),
       digests: (_firstPage, pageCount, done) =>
-        this.#answer(done, new Uint8Array(pageCount * PAGE_DIGEST_BYTES)),
+        this.#answer(done, [{ pageCount, bytes: new Uint8Array(PAGE_DIGEST_BYTES) }]),
       abort: (done) => become('running', done),
       destroySource: (done) => become('killed', done),
     };

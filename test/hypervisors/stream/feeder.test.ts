@@ -1,4 +1,5 @@
 /** The destination's end of QEMU's stream. These tests write the source's bytes themselves. */
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
@@ -8,6 +9,7 @@ import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
 import { createPageSet, createRegion, digestPages, socketPair } from '../../../src/native.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
+import { listDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../src/protocols/vmm/transfer-ids.ts';
 import { dedicatedSocket } from '../../../src/transports/dedicated-socket.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
@@ -87,7 +89,10 @@ async function onePage(t: TestContext) {
     control.write(Buffer.concat([frame(4, word(sequence)), DEVICES]));
   const loaded = async () => {
     await until(() => qemu.loader.bytes.includes(DEVICES), 'QEMU has the devices');
-    return [qemu.loader.ram().get('ram'), feeder.fedDigests()?.(0, 1)];
+    return [
+      qemu.loader.ram().get('ram'),
+      Buffer.from(listDigests(feeder.fedDigests()?.(0, 1) ?? [])),
+    ];
   };
   return { signals, send, endAt, loaded };
 }
@@ -152,7 +157,8 @@ async function passWhole(t: TestContext, stream: Buffer) {
   dial(t, `${qemu.path}.c`).end(stream);
   await until(() => qemu.loader.bytes.length >= stream.length, 'it has arrived');
   assert.ok(qemu.loader.bytes.equals(stream));
-  return feeder.fedDigests()?.(0, 1);
+  const fed = feeder.fedDigests()?.(0, 1);
+  return fed && Buffer.from(listDigests(fed));
 }
 
 test('an unparsed stream is digested on its way, and the RAM is found by its size', async (t) => {
@@ -213,7 +219,7 @@ test('from a dedicated connection, the RAM gets the last version of each page, a
   );
   assert.ok(loader.bytes.equals(streamOf(BLOCKS, [rom])));
   const digests = Buffer.from(digestPages(ram, 0, PAGES, null, DIGEST_KEY));
-  assert.deepEqual(feeder.fedDigests()?.(0, PAGES), digests);
+  assert.deepEqual(Buffer.from(listDigests(feeder.fedDigests()?.(0, PAGES) ?? [])), digests);
   assert.equal(feeder.isRepeatable, false);
 });
 

@@ -1,9 +1,11 @@
 /** QEMU's stream from the source's socket, through a real link, into the destination's RAM. */
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { digestPages } from '../../../src/native.ts';
+import { listDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_KEY } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';
 import { openPipeline } from './ends.ts';
@@ -75,7 +77,10 @@ for (const encodes of [false, true]) {
     assert.deepEqual(events, []);
     assertSameRam(qemu.loader, wanted);
     assert.ok(qemu.loader.bytes.length < 16 * PAGE_BYTES, 'QEMU loaded no page of the nodes');
-    assert.deepEqual(feeder.fedDigests()?.(0, 2 * pages), digestsOf(wanted, ramBlocks));
+    assert.deepEqual(
+      Buffer.from(listDigests(feeder.fedDigests()?.(0, 2 * pages) ?? [])),
+      digestsOf(wanted, ramBlocks),
+    );
   });
 }
 

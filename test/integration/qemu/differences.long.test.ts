@@ -3,16 +3,18 @@
  * disks. Each write happens after its page was sent and before the bandwidth limit is lifted, so it
  * is always lost.
  */
+
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import fc from 'fast-check';
 import type { MigrateOptions } from '../../../src/api.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
+import { addHoles, createPageSet } from '../../../src/native.ts';
 import { changeInFile, hiddenChanges, PAGE_BYTES } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
 import {
@@ -120,6 +122,26 @@ test('a strict comparison finds a write by another process to the RAM at the des
         code: 'ERR_DWCP_VERIFY_FAILED',
       },
     );
+  }));
+
+test("a strict comparison finds the destination's data in a hole of the source's RAM", () =>
+  withHosts(async (hosts) => {
+    await start(hosts, LOUD);
+    const page = (48 * MIB) / PAGE_BYTES;
+    const fillHole = async () => {
+      const source = ramFileOf((await hosts.a.guests())[0]?.pid);
+      const fd = openSync(source, 'r');
+      const holes = createPageSet(PAGES);
+      addHoles(fd, 0, PAGES, holes);
+      closeSync(fd);
+      assert.ok(holes.has(page));
+      const target = openSync(ramFileOf(processesOf(hosts.cluster, 1)[0]), 'r+');
+      writeSync(target, Uint8Array.of(1), 0, 1, page * PAGE_BYTES);
+      closeSync(target);
+    };
+    await assert.rejects(disturbed(hosts, migration(hosts, { verify: 'strict' }), fillHole), {
+      message: `memory verification of "vm" failed: 1 of ${PAGES} pages differ, first ${page}`,
+    });
   }));
 
 for (const hasBalloon of [true, false]) {

@@ -2,6 +2,7 @@
  * The destination host: its session, the state that survives a crash, and the replies that its node
  * gives outside a session.
  */
+
 import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import {
   type DestinationEffect,
@@ -9,6 +10,7 @@ import {
   DestinationMachine,
   type DestinationOptions,
 } from '../../../src/protocols/migration/destination.ts';
+import { listedRun } from '../../../src/protocols/migration/digest-runs.ts';
 import type {
   ArrivalRecord,
   IncomingRecord,
@@ -159,7 +161,7 @@ export class DestinationSide {
         const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
         const damaged = (this.#options.damagedPage ?? -1) - firstPage;
         if (damaged >= 0 && damaged < pageCount) digests[damaged * PAGE_DIGEST_BYTES] = 1;
-        const outcome = succeeded(digests);
+        const outcome = succeeded([listedRun(digests)]);
         return later('digests', () => step({ type: 'digests', firstPage, outcome }));
       }
       case 'finished':

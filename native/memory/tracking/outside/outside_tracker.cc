@@ -149,6 +149,8 @@ class OutsideTracker : public DirtyTracker {
     Track((page_count_ + kSlices - 1) / kSlices, into);
   }
 
+  void Stop() override { files_.clear(); }
+
  private:
   // Starts to track about `count` more pages, adds them to `into`, and returns their number.
   uint64_t Track(uint64_t count, PageSet* into) {

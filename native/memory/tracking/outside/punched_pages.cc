@@ -14,6 +14,7 @@
 
 #include "memory/region.h"
 #include "memory/tracking/write_tracking.h"
+#include "memory/unmap.h"
 
 namespace dwcp {
 namespace {
@@ -48,21 +49,7 @@ uint8_t* MapFile(int fd, uint64_t size_bytes) {
 
 }  // namespace
 
-// Unmapping costs about 20 ms for each mapped GiB, which the agent's event loop must not wait for.
-void PunchedPages::Unmap::operator()(uint8_t* data) const {
-  const auto unmap = [data, size_bytes = size_bytes] {
-    // munmap alone would drop the mapping from /proc/self/maps while its pages still count as
-    // shared.
-    (void)madvise(data, size_bytes, MADV_DONTNEED);
-    munmap(data, size_bytes);
-  };
-  if (size_bytes <= kPagesPerSlice * kPageBytes) return unmap();
-  try {
-    std::thread(unmap).detach();
-  } catch (const std::system_error&) {
-    unmap();
-  }
-}
+void PunchedPages::Unmap::operator()(uint8_t* data) const { UnmapFileSoon(data, size_bytes); }
 
 PunchedPages::PunchedPages(int fd, uint64_t size_bytes)
     : file_(fcntl(fd, F_DUPFD_CLOEXEC, 0), "dup of a RAM file"),

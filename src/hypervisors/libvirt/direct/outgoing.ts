@@ -13,6 +13,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DomainQemu } from '../../../ports/libvirt/host.ts';
 import type { DeviceCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { Carrier, CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import type { RamRegion } from '../../../ports/vmm/ram.ts';
 import {
@@ -124,7 +125,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     this.#devices.fence(done);
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     this.#rounds.digests(firstPage, pageCount, done);
   }
 
@@ -139,11 +140,13 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   destroySource(done: Completion<void>): void {
     this.#runner.send({ type: 'close' });
-    // Tracking ends for free with QEMU. Before that, the kernel would unprotect every page.
-    this.#devices.destroySource((outcome) => {
-      this.#close();
-      done(outcome);
-    });
+    this.#rounds.closeAndKill(
+      (killed) => this.#devices.destroySource(killed),
+      (outcome) => {
+        this.#close();
+        done(outcome);
+      },
+    );
   }
 
   detach(): void {

@@ -6,23 +6,17 @@ import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import type { QmpAsker } from '../../vmm/qmp.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
-import { SourceDigests } from '../../vmm/stream/source-digests.ts';
+import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { newStreamSocket } from './stream-socket.ts';
 
 export function realStreams(runDirectory: string): DomainStreams {
   return {
     newSocket: (domain) => newStreamSocket(runDirectory, domain),
     openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),
-    openDigests: (vm, key, done) => complete(() => SourceDigests.of(vm, monitorOf(vm), key), done),
+    openDigests: (vm, key, done) => complete(() => openSourceDigests(vm, monitorOf(vm), key), done),
     openFeeder: (options, pid) => new QemuFeeder(options, () => pid),
-    readDigests: (pid, { description, digestKey }, firstPage, pageCount) => {
-      const ram = openRamDigests(pid, description.memoryBytes);
-      try {
-        return ram.read(firstPage, pageCount, digestKey);
-      } finally {
-        ram.close();
-      }
-    },
+    openArrivedDigests: (pid, { description: { memoryBytes }, digestKey }) =>
+      openRamDigests({ pid, memoryBytes }, digestKey),
   };
 }
 

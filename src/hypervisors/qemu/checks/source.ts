@@ -9,7 +9,7 @@ import type {
 import { refuseOtherMigration } from '../../../protocols/vmm/source/prepare.ts';
 import { type MigrationInfo, migrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
+import { checkRamIsReadable } from '../../vmm/digests/ram-digests.ts';
 import { readDiskTerms } from '../../vmm/disk-terms.ts';
 import { lostFilesIn } from '../../vmm/disks/contents/lost-files.ts';
 import { folderOf } from '../../vmm/find-process.ts';
@@ -61,7 +61,7 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
 async function checkComparable(vm: CheckedSource, options: PreflightOptions): Promise<void> {
   // With post-copy allowed the stream passes unparsed, and NUMA nodes cannot be told apart in it.
   const nodes = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
-  if (nodes.length === 0) openRamDigests(vm.reference.pid, vm.memoryBytes).close();
+  if (nodes.length === 0) await checkRamIsReadable(vm.reference.pid, vm.memoryBytes);
 }
 
 function checkMigratable(vm: string, info: MigrationInfo): void {

@@ -2,6 +2,7 @@
  * The destination side of a QEMU migration. Runs the `Arrival` state machine and performs its
  * effects.
  */
+
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   Guest,
@@ -9,6 +10,7 @@ import type {
   IncomingEndpoint,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
@@ -137,9 +139,8 @@ export class QemuIncoming implements IncomingQemu {
     this.#runner.send({ type: 'load' });
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
-    const digests = attempt(() => this.#transfers.digests(firstPage, pageCount));
-    this.#answer(done, digests);
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
+    this.#transfers.digests(firstPage, pageCount, (digests) => this.#answer(done, digests));
   }
 
   hashReceived(

@@ -4,9 +4,11 @@
  */
 
 import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
+import type { Digests, DigestTable } from '../../../ports/memory.ts';
 import type { DestinationSlot, KeptDisksOffer } from '../../../ports/qemu/launch.ts';
 import type { ExpectedConnection } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   type DataPathOptions,
@@ -14,8 +16,8 @@ import {
   takesConnection,
 } from '../../../protocols/qemu/destination/data-path.ts';
 import { type QemuEndpoint, writeEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { DwcpError } from '../../../util/errors.ts';
-import type { LandedDigests } from '../../vmm/digests/landed-digests.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { attempt } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 import { DevicePipe } from '../../vmm/direct/device-pipe.ts';
 
@@ -44,7 +46,8 @@ export class IncomingTransfers {
    * The page digests saved by `keepDigests` for verification after the VM resumes. Freed once the
    * last page's digest has been read.
    */
-  #kept: LandedDigests | null = null;
+  #kept: DigestTable | null = null;
+  #ram: RamDigests | null = null;
 
   /** Opens the transfers. If it throws, it first closes those that it had opened. */
   constructor(parts: TransferParts) {
@@ -97,14 +100,16 @@ export class IncomingTransfers {
     );
   }
 
-  digests(firstPage: number, pageCount: number): Uint8Array {
-    if (this.#isKept) return this.#keptDigests(firstPage, pageCount);
-    if (this.#memory !== null) return this.#memory.digests(firstPage, pageCount);
+  /** May complete inside the call. */
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
+    if (this.#isKept) return done(attempt(() => this.#keptDigests(firstPage, pageCount)));
+    if (this.#memory !== null) return this.#memory.digests(firstPage, pageCount, done);
     const fed = this.feeder.fedDigests();
-    if (fed !== null) return fed(firstPage, pageCount);
+    if (fed !== null) return done(attempt(() => fed(firstPage, pageCount)));
     // No digests were taken as the pages arrived, because the migration stream could not be parsed.
     // Compute them from QEMU's memory instead.
-    return this.#slot.readDigests(firstPage, pageCount, this.#options.digestKey);
+    this.#ram ??= this.#slot.openDigests(this.#options.digestKey);
+    this.#ram.read(firstPage, pageCount, done);
   }
 
   /**
@@ -117,7 +122,7 @@ export class IncomingTransfers {
     this.#kept = this.#memory?.landedDigests() ?? this.feeder.fedDigests();
   }
 
-  #keptDigests(firstPage: number, pageCount: number): Uint8Array {
+  #keptDigests(firstPage: number, pageCount: number): Digests {
     const kept = this.#kept;
     if (kept === null) {
       const what =
@@ -135,6 +140,7 @@ export class IncomingTransfers {
     this.feeder.close();
     this.#connection?.close();
     this.#memory?.close();
+    this.#ram?.close();
     this.#keptDisks.close();
   }
 }

@@ -13,7 +13,7 @@ import { readDiskTerms, readOffers } from '../../vmm/disk-terms.ts';
 import { referToDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
-import { SourceDigests } from '../../vmm/stream/source-digests.ts';
+import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { keptFiles } from '../disks/kept-files.ts';
 import type { RealQemuProcess } from '../process.ts';
@@ -24,7 +24,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     host: nativePageHost,
     trackRam: (done) => complete(async () => track(await process.qmp(), pid, name), done),
     openDigests: (key, done) =>
-      complete(async () => SourceDigests.of({ pid, memoryBytes }, await process.qmp(), key), done),
+      complete(async () => openSourceDigests({ pid, memoryBytes }, await process.qmp(), key), done),
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
     shareKeptDisks: (options, done) =>
       complete(async () => {

@@ -8,6 +8,7 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { Carrier } from '../../../ports/vmm/carrier.ts';
 import type { TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
@@ -102,7 +103,7 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#runner.request({ type: 'fence' }, done);
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     this.#rounds.digests(firstPage, pageCount, done);
   }
 
@@ -112,8 +113,10 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   destroySource(done: Completion<void>): void {
-    this.detach();
-    this.#parts.vm.kill(done);
+    this.#rounds.closeAndKill((killed) => {
+      this.detach();
+      this.#parts.vm.kill(killed);
+    }, done);
   }
 
   detach(): void {

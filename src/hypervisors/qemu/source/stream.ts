@@ -2,12 +2,14 @@
  * The source side of a migration through QEMU's migration stream. Connects the `StreamSource` state
  * machine to a `Carrier`, which transports the stream to the destination.
  */
+
 import type {
   MemoryPath,
   OutgoingMigration,
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { Carrier } from '../../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
@@ -118,7 +120,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#runner.request({ type: 'postcopy' }, done);
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     this.#digests.read(firstPage, pageCount, done);
   }
 

@@ -13,13 +13,13 @@ import type { DestinationSlot, KeptDisksOffer, LaunchedQemu } from '../../../por
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { StorageOffer } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
-import type { DestinationRam } from '../../../ports/vmm/ram.ts';
+import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { complete, promised } from '../../../util/promised.ts';
 import { reserveMemory, smallPagesBytes } from '../../free-memory.ts';
-import { openRamDigests, type RamDigests } from '../../vmm/digests/ram-digests.ts';
+import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
 import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
 import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
@@ -56,7 +56,6 @@ export class RealSlot implements DestinationSlot {
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #current: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
-  #digests: RamDigests | null = null;
   #offer: StorageOffer | null = null;
   #isMapped = false;
 
@@ -153,15 +152,13 @@ export class RealSlot implements DestinationSlot {
     this.#offer?.allow(filesOfDrives(this.#destination.drives));
   }
 
-  readDigests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array {
-    this.#digests ??= openRamDigests(this.#qemu().pid, this.#parts.description.memoryBytes);
-    return this.#digests.read(firstPage, pageCount, key);
+  openDigests(key: DigestKey): RamDigests {
+    const { memoryBytes } = this.#parts.description;
+    return openRamDigests({ pid: this.#qemu().pid, memoryBytes }, key);
   }
 
   close(): void {
     this.#ram.close();
-    this.#digests?.close();
-    this.#digests = null;
   }
 
   destroy(done: Completion<void>): void {

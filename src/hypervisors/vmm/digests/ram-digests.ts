@@ -2,31 +2,80 @@
  * The RAM of a VM that migrates through QEMU's migration stream, opened for page-by-page
  * verification.
  */
-import { closeSync, constants, openSync } from 'node:fs';
-import { digestPages, digestProcessPages, mapRegion } from '../../../native.ts';
-import type { DigestKey } from '../../../ports/memory.ts';
-import { DwcpError } from '../../../util/errors.ts';
-import { guestError } from '../../../util/promised.ts';
-import { textOf } from '../find-process.ts';
-import { type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 
-export interface RamDigests {
-  /** Where the RAM begins in QEMU's address space. */
-  readonly address: bigint;
-  /** Returns `PAGE_DIGEST_BYTES` for each page, computed from the current memory. */
-  read(firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
-  close(): void;
+import { closeSync, constants, openSync } from 'node:fs';
+import { mapRegion, type ProcessMemory, probeProcessPage, scanDigests } from '../../../native.ts';
+import type { DigestKey, DigestRun, Digests, Region } from '../../../ports/memory.ts';
+import type { RamDigests } from '../../../ports/vmm/ram.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { complete, guestError } from '../../../util/promised.ts';
+import { textOf } from '../find-process.ts';
+import { type MappedFile, PAGE_BYTES, readSmaps, sharedFiles } from '../memory.ts';
+
+export interface QemuRam {
+  readonly pid: number;
+  readonly memoryBytes: number;
+  /** Where the RAM of each NUMA node is. Without nodes, the RAM is one mapping. */
+  readonly nodes?: readonly Block[];
+  readonly marksDiscarded?: boolean;
+}
+
+type Block = Pick<MappedFile, 'address' | 'sizeBytes'>;
+type Part = Block & ProcessMemory;
+
+/** Looks for the RAM only at the first `read`. */
+export function openRamDigests(ram: QemuRam, key: DigestKey): RamDigests {
+  let opening: Promise<readonly Part[]> | null = null;
+  const read = async (firstPage: number, pageCount: number): Promise<Digests> => {
+    opening ??= openParts(ram);
+    const digests: DigestRun[] = [];
+    let first = firstPage;
+    for (const part of await opening) {
+      const pages = part.sizeBytes / PAGE_BYTES;
+      const [from, to] = [Math.max(0, first), Math.min(pages, first + pageCount)];
+      if (from < to) digests.push(...(await scanDigests(part, from, to - from, key)));
+      first -= pages;
+    }
+    return digests;
+  };
+  return {
+    read: (firstPage, pageCount, done) => complete(() => read(firstPage, pageCount), done),
+    close: () => void opening?.then(closeParts, () => {}),
+  };
+}
+
+/** Fails as the first `read` would. */
+export async function checkRamIsReadable(pid: number, memoryBytes: number): Promise<void> {
+  closeParts(await openParts({ pid, memoryBytes }));
+}
+
+function closeParts(parts: readonly Part[]): void {
+  for (const { region } of parts) region?.close();
 }
 
 /**
  * Finds the RAM mapping by its size, because a frozen QEMU cannot be queried. Throws
  * `ERR_DWCP_UNSUPPORTED` unless exactly one mapping has that size and is readable.
  */
-export function openRamDigests(pid: number, memoryBytes: number): RamDigests {
+async function openParts(ram: QemuRam): Promise<readonly Part[]> {
+  const { pid, memoryBytes, nodes = [], marksDiscarded = false } = ram;
+  const partOf = ({ address, sizeBytes }: Block): Part => ({
+    pid,
+    address,
+    sizeBytes,
+    marksDiscarded,
+  });
+  const readable = (block: Block): Part => {
+    checkReadable(pid, block.address);
+    return partOf(block);
+  };
+  if (nodes.length > 0) return nodes.map(readable);
   const [file, otherFile] = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
-  if (file !== undefined && otherFile === undefined) return ofSharedFile(file);
-  const [address, otherAddress] = privateMappings(pid, memoryBytes);
-  if (address !== undefined && otherAddress === undefined) return ofPrivateMemory(pid, address);
+  if (file !== undefined && otherFile === undefined)
+    return [{ ...partOf(file), region: map(file) }];
+  const [address, otherAddress] = privateMappings(await readSmaps(pid), memoryBytes);
+  if (address !== undefined && otherAddress === undefined)
+    return [readable({ address, sizeBytes: memoryBytes })];
   throw notComparable(pid, 'no single mapping has the size of the RAM');
 }
 
@@ -37,9 +86,11 @@ export function openRamDigests(pid: number, memoryBytes: number): RamDigests {
 export function ramAddress(pid: number, memoryBytes: number): bigint | null {
   try {
     const shared = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
-    const all = [...shared.map(({ address }) => address), ...privateMappings(pid, memoryBytes)];
-    const [address] = all;
-    return address !== undefined && all.length === 1 ? ofPrivateMemory(pid, address).address : null;
+    const own = privateMappings(textOf(`/proc/${pid}/smaps`), memoryBytes);
+    const [address, other] = [...shared.map(({ address }) => address), ...own];
+    if (address === undefined || other !== undefined) return null;
+    checkReadable(pid, address);
+    return address;
   } catch {
     return null;
   }
@@ -47,7 +98,7 @@ export function ramAddress(pid: number, memoryBytes: number): bigint | null {
 
 /** As `ramAddress`, but null if the RAM is in a shared file. */
 export function privateRamAddress(pid: number, memoryBytes: number): bigint | null {
-  const [address = null, other] = privateMappings(pid, memoryBytes);
+  const [address = null, other] = privateMappings(textOf(`/proc/${pid}/smaps`), memoryBytes);
   return other === undefined ? address : null;
 }
 
@@ -55,7 +106,7 @@ export function privateRamAddress(pid: number, memoryBytes: number): bigint | nu
 export function canReachMemory(pid: number): boolean {
   try {
     closeSync(openSync(`/proc/${pid}/mem`, constants.O_RDONLY));
-    digestProcessPages(pid, 0n, 1, null);
+    probeProcessPage(pid, 0n);
     return true;
   } catch (error) {
     // Nothing is mapped at address 0, but the kernel checks the permission first.
@@ -63,37 +114,29 @@ export function canReachMemory(pid: number): boolean {
   }
 }
 
-function ofSharedFile({ path, address, sizeBytes }: MappedFile): RamDigests {
+function map({ path, sizeBytes }: MappedFile): Region {
   const fd = openSync(path, constants.O_RDWR);
   try {
-    const region = mapRegion({ fd, sizeBytes, offsetBytes: 0 });
-    return {
-      address,
-      read: (firstPage, pageCount, key) => digestPages(region, firstPage, pageCount, null, key),
-      close: () => region.close(),
-    };
+    return mapRegion({ fd, sizeBytes, offsetBytes: 0 });
   } finally {
     closeSync(fd);
   }
 }
 
-export function ofPrivateMemory(pid: number, address: bigint): RamDigests {
-  const read = (firstPage: number, pageCount: number, key: DigestKey): Uint8Array =>
-    digestProcessPages(pid, address + BigInt(firstPage * PAGE_BYTES), pageCount, key);
+function checkReadable(pid: number, address: bigint): void {
   try {
-    read(0, 1, null);
+    probeProcessPage(pid, address);
   } catch (error) {
     throw notComparable(pid, guestError(error).message);
   }
-  return { address, read, close: () => {} };
 }
 
 /**
  * QEMU marks guest RAM as not inherited on fork (flag `dc`), which distinguishes it from a heap of
  * the same size.
  */
-function privateMappings(pid: number, sizeBytes: number): readonly bigint[] {
-  const mappings = textOf(`/proc/${pid}/smaps`).matchAll(/^(\w+)-(\w+) rw-p .*?^VmFlags:(.*?)$/gms);
+function privateMappings(smaps: string, sizeBytes: number): readonly bigint[] {
+  const mappings = smaps.matchAll(/^(\w+)-(\w+) rw-p .*?^VmFlags:(.*?)$/gms);
   return [...mappings].flatMap(([, from, to, flags = '']) => {
     const address = BigInt(`0x${from}`);
     const isRam = BigInt(`0x${to}`) - address === BigInt(sizeBytes) && flags.includes(' dc');

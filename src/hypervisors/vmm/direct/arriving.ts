@@ -2,21 +2,27 @@
  * The destination side of a migration in which dwcp copies the RAM itself (the "direct path"). It
  * writes the pages into the shared RAM of a QEMU that is still waiting for its device state.
  */
+
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
-import { type DigestKey, PAGE_DIGEST_BYTES, type PageSet } from '../../../ports/memory.ts';
+import {
+  type DigestKey,
+  type Digests,
+  type DigestTable,
+  PAGE_DIGEST_BYTES,
+  type PageSet,
+} from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
-import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
-import { DwcpError } from '../../../util/errors.ts';
-import { attempt } from '../../../util/steps.ts';
 import {
-  digestOfZeros,
-  digestsIn,
-  forEachDifferent,
-  type LandedDigests,
-  NEVER,
-  withoutNever,
-} from '../digests/landed-digests.ts';
+  forEachDifference,
+  listDigests,
+  listedRun,
+  pagesIn,
+} from '../../../protocols/migration/digest-runs.ts';
+import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { attempt } from '../../../util/steps.ts';
+import { digestOfZeros, withoutNever } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 export class ArrivingMemory {
@@ -29,13 +35,11 @@ export class ArrivingMemory {
    * Digests of the pages that an interrupted attempt of this migration left in the RAM. Computed
    * when the source asks which pages are already here; null until then.
    */
-  #before: BigUint64Array | null = null;
-  /**
-   * The never-touched pages (holes) of the RAM: `#firstHoles` before the transfer began,
-   * `#lastHoles` after QEMU loaded the VM. Holes are never read, because that would allocate them.
-   */
+  #before: Uint8Array | null = null;
+  /** The pages that were untouched before the transfer began. Reading them would allocate them. */
   readonly #firstHoles: PageSet;
-  #lastHoles: PageSet | null = null;
+  #zeros: Uint8Array | null = null;
+  #landed: DigestTable | null = null;
   #isClosed = false;
 
   /** Takes ownership of the region, and closes it even if the constructor throws. */
@@ -66,9 +70,9 @@ export class ArrivingMemory {
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     const { host, region } = this.#ram;
     const holes = this.#firstHoles;
-    this.#before ??= new BigUint64Array(region.sizeBytes / PAGE_BYTES);
+    this.#before ??= new Uint8Array((region.sizeBytes / PAGE_BYTES) * PAGE_DIGEST_BYTES);
     const digests = host.digestPages(region, firstPage, pageCount, holes, this.#digestKey);
-    this.#before.set(digestsIn(digests), firstPage);
+    this.#before.set(digests, firstPage * PAGE_DIGEST_BYTES);
     return host.hashPages({ region, firstPage, key, holes }, pageCount);
   }
 
@@ -99,32 +103,37 @@ export class ArrivingMemory {
    * for a page that QEMU has touched, the digest of the received content is used. Every other page
    * is hashed as it is now, which also exposes a write by another process.
    */
-  digests(firstPage: number, pageCount: number): Uint8Array {
-    const { host, region, holes, isTouchedByQemu } = this.#ram;
-    this.#lastHoles ??= holes();
-    const found = host.digestPages(region, firstPage, pageCount, this.#lastHoles, this.#digestKey);
-    const landed = this.#withEarlierPages(this.#receiver.digests(firstPage, pageCount), firstPage);
-    const [judged, asLanded] = [digestsIn(found), digestsIn(landed)];
-    forEachDifferent(found, landed, (at) => {
-      if (isTouchedByQemu?.(firstPage + at)) judged[at] = asLanded[at] ?? NEVER;
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
+    const { host, region } = this.#ram;
+    host.scanDigests(region, firstPage, pageCount, this.#digestKey, (found) =>
+      done(found.ok ? attempt(() => this.#withoutQemusWrites(found.value, firstPage)) : found),
+    );
+  }
+
+  #withoutQemusWrites(found: Digests, firstPage: number): Digests {
+    const { isTouchedByQemu } = this.#ram;
+    const landed = this.landedDigests()(firstPage, pagesIn(found));
+    let judged = null as Uint8Array | null;
+    forEachDifference(landed, found, (index, pageCount, asLanded) => {
+      for (let at = index; at < index + pageCount; at += 1) {
+        if (!isTouchedByQemu?.(firstPage + at)) continue;
+        judged ??= listDigests(found);
+        judged.set(asLanded, at * PAGE_DIGEST_BYTES);
+      }
     });
-    return found;
+    return judged === null ? found : [listedRun(judged)];
   }
 
   /**
-   * Takes a snapshot of the received pages' digests, for use after the VM runs and after `close`.
-   * If they were lost with the link, the error is thrown only when the snapshot is read, because
-   * the VM's resume must not fail for that.
+   * The digests of the received pages, for use after the VM runs and after `close`. If they were
+   * lost with the link, the error is thrown only when they are read, because the VM's resume must
+   * not fail for that.
    */
-  landedDigests(): LandedDigests {
-    const landed = attempt(() =>
-      this.#receiver.digests(0, this.#ram.region.sizeBytes / PAGE_BYTES),
-    );
+  landedDigests(): DigestTable {
+    const table = attempt(() => (this.#landed ??= this.#receiver.digestTable()));
     return (firstPage, pageCount) => {
-      if (!landed.ok) throw landed.error;
-      const from = firstPage * PAGE_DIGEST_BYTES;
-      const block = landed.value.subarray(from, from + pageCount * PAGE_DIGEST_BYTES);
-      return this.#withEarlierPages(block, firstPage);
+      if (!table.ok) throw table.error;
+      return this.#withEarlierPages(table.value(firstPage, pageCount), firstPage);
     };
   }
 
@@ -132,17 +141,21 @@ export class ArrivingMemory {
    * Fills in the digests of pages that were never received: they are zeros in new RAM, or else
    * unchanged from an earlier attempt.
    */
-  #withEarlierPages(landed: Uint8Array, firstPage: number): Uint8Array {
-    const pageCount = landed.length / PAGE_DIGEST_BYTES;
-    const earlier = this.wasEmpty
-      ? new BigUint64Array(pageCount).fill(digestOfZeros(this.#digestKey))
-      : (this.#before?.slice(firstPage, firstPage + pageCount) ?? new BigUint64Array(0));
-    return withoutNever(landed, new Uint8Array(earlier.buffer));
+  #withEarlierPages(landed: Digests, firstPage: number): Digests {
+    if (this.wasEmpty) {
+      this.#zeros ??= digestOfZeros(this.#digestKey);
+      const zeros = this.#zeros;
+      return landed.map((run) => ({ ...run, bytes: withoutNever(run.bytes, zeros) }));
+    }
+    if (this.#before === null) return landed;
+    const earlier = this.#before.subarray(firstPage * PAGE_DIGEST_BYTES);
+    return [listedRun(withoutNever(listDigests(landed), earlier))];
   }
 
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#landed = null;
     this.#receiver.close();
     this.#ram.region.close();
   }

@@ -11,15 +11,15 @@ const REAL_PAGE = (1n << 61n) | (1n << 56n);
 export function isTouchedBy(pid: number, files: readonly MappedFile[], page: number): boolean {
   let offset = page * PAGE_BYTES;
   for (const { address, sizeBytes } of files) {
-    if (offset < sizeBytes) return presentPages(pid, address + BigInt(offset), 1)[0] === true;
+    if (offset < sizeBytes) return isPresent(pid, address + BigInt(offset));
     offset -= sizeBytes;
   }
   return false;
 }
 
-/** For each page from `address` on, whether the process has memory mapped there. */
-export function presentPages(pid: number, address: bigint, pageCount: number): readonly boolean[] {
-  const entries = new BigUint64Array(pageCount);
+/** Whether the process has memory mapped at `address`. */
+function isPresent(pid: number, address: bigint): boolean {
+  const entries = new BigUint64Array(1);
   const position = Number(address / BigInt(PAGE_BYTES)) * PAGEMAP_ENTRY_BYTES;
   const fd = openSync(`/proc/${pid}/pagemap`, 'r');
   try {
@@ -27,5 +27,5 @@ export function presentPages(pid: number, address: bigint, pageCount: number): r
   } finally {
     closeSync(fd);
   }
-  return Array.from(entries, (entry) => (entry & PRESENT) !== 0n && (entry & REAL_PAGE) !== 0n);
+  return entries.every((entry) => (entry & PRESENT) !== 0n && (entry & REAL_PAGE) !== 0n);
 }

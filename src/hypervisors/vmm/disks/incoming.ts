@@ -11,11 +11,13 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { Closable, DiskHost, DiskWriter } from '../../../ports/vmm/disk-host.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import type { DiskOffer } from '../../../ports/vmm/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { listedRun } from '../../../protocols/migration/digest-runs.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {
@@ -157,14 +159,16 @@ export class IncomingWithDisks implements IncomingGuest {
     this.#runner.send({ type: 'load' });
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const { disks, memory, clock } = this.#parts;
     const index = stretchAt(this.#stretches, firstPage);
     const [disk, stretch] = [disks[index - 1], this.#stretches[index]];
     if (disk === undefined || stretch === undefined)
       return memory.digests(firstPage, pageCount, done);
     if (firstPage + pageCount <= stretch.endPage) {
-      return disk.writer.digests(firstPage - stretch.firstPage, pageCount, done);
+      return disk.writer.digests(firstPage - stretch.firstPage, pageCount, (read) =>
+        done(read.ok ? succeeded([listedRun(read.value)]) : read),
+      );
     }
     const error = protocolViolation(
       'the source sent an invalid message: a list of checksums that spans more than one disk',

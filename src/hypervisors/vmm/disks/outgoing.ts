@@ -12,8 +12,10 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, SourceImage } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { foldedRun } from '../../../protocols/migration/digest-runs.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {
   OutgoingDisks,
@@ -108,14 +110,16 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.#runner.send({ type: 'fence' });
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const { senders, memory, host, options } = this.#parts;
     const index = stretchAt(this.#stretches, firstPage);
     const sender = senders[index - 1];
     if (sender === undefined) return memory.digests(firstPage, pageCount, done);
     const image = this.#images.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
     this.#images.set(sender, image);
-    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, done);
+    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, (read) =>
+      done(read.ok ? succeeded([foldedRun(read.value)]) : read),
+    );
   }
 
   abort(done: Completion<void>): void {

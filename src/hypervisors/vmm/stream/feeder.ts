@@ -5,6 +5,7 @@
  */
 
 import {
+  digestTableOf,
   giveConnection,
   giveQemu,
   type NativeQemuTarget,
@@ -12,7 +13,7 @@ import {
   openQemuTarget,
   type QemuTargetEvent,
 } from '../../../native.ts';
-import { PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
+import type { DigestTable } from '../../../ports/memory.ts';
 import type {
   ByteReceiveEvent,
   ByteReceiver,
@@ -24,7 +25,6 @@ import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
-import type { LandedDigests } from '../digests/landed-digests.ts';
 import { canReachMemory, ramAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
@@ -53,7 +53,7 @@ export class QemuFeeder implements Feeder {
   #hasRamEnded = false;
   #isQemuLost = false;
   #connection: DedicatedConnection | null = null;
-  #fed: Uint8Array | null = null;
+  #fed: DigestTable | null = null;
   #isClosed = false;
 
   constructor(options: FeederOptions, pid: () => number) {
@@ -117,12 +117,10 @@ export class QemuFeeder implements Feeder {
     });
   }
 
-  fedDigests(): LandedDigests | null {
-    const fed = this.#fed ?? this.#target.fed();
-    this.#fed = fed;
-    if (fed === null) return null;
-    return (first, count) =>
-      fed.subarray(first * PAGE_DIGEST_BYTES, (first + count) * PAGE_DIGEST_BYTES);
+  fedDigests(): DigestTable | null {
+    const table = this.#fed === null ? this.#target.fed() : null;
+    if (table !== null) this.#fed = digestTableOf(table);
+    return this.#fed;
   }
 
   close(): void {
@@ -204,8 +202,10 @@ export class QemuFeeder implements Feeder {
       return;
     }
     this.#target.finish();
-    const ramPages = this.#options.incoming.description.memoryBytes / PAGE_BYTES;
-    if (firstRamPage !== null) this.#fed = receiver.digests(firstRamPage, ramPages);
+    if (firstRamPage === null) return;
+    // A page that arrives from now on no longer reaches QEMU.
+    const table = receiver.digestTable({ isFinal: true });
+    this.#fed = (firstPage, pageCount) => table(firstRamPage + firstPage, pageCount);
   }
 
   #loseQemu(): void {

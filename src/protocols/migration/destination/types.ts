@@ -1,5 +1,7 @@
 /** Inputs, effects and results of the destination's half of a migration. */
+
 import type { GuestReference, IncomingEndpoint } from '../../../ports/hypervisor.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type {
   ArrivalRecord,
@@ -45,7 +47,7 @@ export type DestinationInput =
   | { readonly type: 'loaded'; readonly outcome: Outcome<void> }
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
-  | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Uint8Array> }
+  | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
   | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
   | { readonly type: 'incomingFailed'; readonly error: DwcpError }
   | {
@@ -100,6 +102,6 @@ export type DestinationBeginning =
 
 export interface DigestBlock {
   readonly firstPage: number;
-  readonly digests: Uint8Array;
+  readonly digests: Digests;
   readonly last: boolean;
 }

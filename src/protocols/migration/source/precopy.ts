@@ -77,7 +77,12 @@ function prepare(state: SourceState): void {
 
 export function prepared(
   state: SourceState,
-  { outcome, usesDigestKey, canRecheck }: MigrationMessage & { type: 'prepareReply' },
+  {
+    outcome,
+    usesDigestKey,
+    takesDigestRuns,
+    canRecheck,
+  }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const isExpected = state.phase === 'preparing' || state.phase === 'reattaching';
   if (!isExpected || state.isOpen || state.busy !== null) return;
@@ -88,6 +93,7 @@ export function prepared(
   if (state.hold !== null) state.hold.canPeerRecheck = canRecheck === true;
   state.isPeerStarting = outcome.value['isStarting'] === true;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
+  state.sendsDigestRuns = takesDigestRuns === true;
   if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));
   noteOutgoing(state);
   state.busy = 'openOutgoing';

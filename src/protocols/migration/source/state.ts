@@ -4,7 +4,7 @@
  */
 
 import type { HandoverSteps } from '../../../ports/handover.ts';
-import type { DigestKey } from '../../../ports/memory.ts';
+import type { DigestKey, DigestRun } from '../../../ports/memory.ts';
 import type { Interval } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -212,7 +212,13 @@ export class SourceState {
   shortBecause: DwcpError | null = null;
 
   // Verification
+  sendsDigestRuns = false;
   nextDigestPage = 0;
+  /** What is digested but not sent yet, piece by piece. */
+  readonly unsentPieces: DigestRun[][] = [];
+  nextBlockPage = 0;
+  /** Where each block ends that the destination has not answered. */
+  unansweredEnds: number[] = [];
   comparedPages = 0;
   differentPages = 0;
   /** The number of differing pages in each range: the memory, then each disk. */

@@ -5,7 +5,7 @@ import type {
   OutgoingMigration,
   RoundReport,
 } from '../../../ports/hypervisor.ts';
-import type { DigestKey } from '../../../ports/memory.ts';
+import type { DigestKey, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/move.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { VmHistory } from '../../ownership/history/types.ts';
@@ -142,7 +142,7 @@ export type SourceInput =
       readonly operation: PlainOperation;
       readonly outcome: Outcome<void>;
     }
-  | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Uint8Array> }
+  | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
   /**
    * The transfer failed in the background, rather than as the result of an operation that this
    * state machine requested.

@@ -4,15 +4,15 @@
  * already runs at the destination, so a difference can only be reported.
  */
 
+import type { Digests } from '../../../ports/memory.ts';
+import { assert } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { pagesIn } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
 import { stretchAt } from '../page-space.ts';
-import {
-  DIGEST_BLOCK_PAGES,
-  DIGEST_BLOCKS_IN_FLIGHT_MAX,
-  type MigrationMessage,
-} from '../types.ts';
+import type { MigrationMessage } from '../types.ts';
 import { abort, abortNow } from './abort.ts';
+import { pieceAt, sendBlocks } from './digest-blocks.ts';
 import { fence } from './fence.ts';
 import { destroySource, destroySourceWhenIdle } from './settlement.ts';
 import { type SourceState, unreachablePeer } from './state.ts';
@@ -31,6 +31,9 @@ const VERIFY_TIMEOUT_US = 120_000_000;
  * wait long, because the VM cannot migrate back while its old process is kept here.
  */
 const VERIFY_AFTER_CUT_TIMEOUT_US = 5_000_000;
+
+/** One piece waits behind the one that is being sent, so that neither host idles. */
+const UNSENT_PIECES_MAX = 2;
 
 /** The assumed rate at which both hosts hash memory, including first-touch page faults. */
 const COMPARED_BYTES_PER_MS = 500_000;
@@ -76,15 +79,16 @@ export function isComparing(state: SourceState): boolean {
   return state.phase === 'verifying' || state.phase === 'strictVerify';
 }
 
+/** Sends what the destination has room for, and meanwhile digests the next piece. */
 export function nextDigests(state: SourceState): void {
-  // Hashing keeps the agent busy, which would delay that record, and with it the news that the VM runs.
+  // Hashing keeps the host busy, which would delay that record, and with it the news that the VM runs.
   if (state.phase === 'verifying' && state.outdatedRecord !== 'written') return;
-  const inFlightPages = state.nextDigestPage - state.comparedPages;
-  const hasRoom = inFlightPages < DIGEST_BLOCKS_IN_FLIGHT_MAX * DIGEST_BLOCK_PAGES;
+  sendBlocks(state);
+  const hasRoom = state.unsentPieces.length < UNSENT_PIECES_MAX;
   if (state.busy !== null || !hasRoom || state.nextDigestPage >= endOf(state)) return;
   state.busy = 'digests';
   const firstPage = state.nextDigestPage;
-  state.emit({ type: 'digests', firstPage, pageCount: blockAt(state, firstPage) });
+  state.emit({ type: 'digests', firstPage, pageCount: pieceAt(state, firstPage) });
 }
 
 /**
@@ -95,27 +99,15 @@ function endOf({ phase, stretches, pageCount }: SourceState): number {
   return phase === 'strictVerify' ? (stretches[0]?.endPage ?? 0) : pageCount;
 }
 
-/**
- * The page count of the block at `firstPage`. A block never spans the end of the memory or a disk.
- */
-function blockAt({ stretches }: SourceState, firstPage: number): number {
-  const endPage = stretches[stretchAt(stretches, firstPage)]?.endPage ?? 0;
-  return Math.min(DIGEST_BLOCK_PAGES, endPage - firstPage);
-}
-
-export function digested(
-  state: SourceState,
-  firstPage: number,
-  outcome: Outcome<Uint8Array>,
-): void {
+export function digested(state: SourceState, firstPage: number, outcome: Outcome<Digests>): void {
   state.busy = null;
   if (state.wantAbort !== null) return abortNow(state);
   if (!isComparing(state)) return destroySourceWhenIdle(state);
   if (!outcome.ok) return verificationFailed(state, outcome.error);
-  state.nextDigestPage = firstPage + blockAt(state, firstPage);
-  const last = state.nextDigestPage >= state.pageCount;
-  const ofDisk = stretchAt(state.stretches, firstPage) > 0 ? ({ isOfDisk: true } as const) : {};
-  state.send({ type: 'digestBlock', firstPage, digests: outcome.value, last, ...ofDisk });
+  const pageCount = pieceAt(state, firstPage);
+  assert(pagesIn(outcome.value) === pageCount, 'a digest for every page');
+  state.nextDigestPage = firstPage + pageCount;
+  state.unsentPieces.push([...outcome.value]);
   nextDigests(state);
 }
 
@@ -125,7 +117,7 @@ export function compared(state: SourceState, message: VerifyResult): void {
   // The peer's counts must not shrink or exceed the pages sent.
   const isSane =
     comparedPages >= state.comparedPages &&
-    comparedPages <= state.nextDigestPage &&
+    comparedPages <= state.nextBlockPage &&
     differentPages >= state.differentPages &&
     differentPages <= comparedPages;
   if (!isSane) {
@@ -140,6 +132,7 @@ export function compared(state: SourceState, message: VerifyResult): void {
   state.differentIn[stretch] = (state.differentIn[stretch] ?? 0) + found;
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
+  state.unansweredEnds = state.unansweredEnds.filter((end) => end > comparedPages);
   if (comparedPages < endOf(state)) {
     // Restart the timeout after each partial result, because verifying a large disk takes a long
     // time.

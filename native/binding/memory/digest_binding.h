@@ -1,0 +1,14 @@
+// JavaScript bindings for the digests that verify a migration. See src/native/digests.ts.
+#pragma once
+#include <napi.h>
+
+#include "memory/page_digests.h"
+
+namespace dwcp {
+
+// A handle for `readDigestTable`, which keeps the table alive.
+Napi::Value WrapDigestTable(Napi::Env env, PageDigests digests);
+
+void RegisterDigests(Napi::Env env, Napi::Object exports);
+
+}  // namespace dwcp

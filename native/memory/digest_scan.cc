@@ -1,0 +1,172 @@
+#include "memory/digest_scan.h"
+
+#include <fcntl.h>
+#include <sched.h>
+#include <sys/ioctl.h>
+#include <sys/mman.h>
+#include <sys/uio.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <future>
+#include <optional>
+#include <string>
+#include <system_error>
+
+#include "memory/tracking/descriptor.h"
+#include "memory/tracking/pagemap_scan.h"
+
+namespace dwcp {
+namespace {
+
+// What a thread takes at a time: a whole number of huge pages.
+constexpr uint64_t kSlicePages = 2048;
+// More would only compete for the memory bus, and with the host's other VMs.
+constexpr int kThreadsMax = 8;
+
+void ReadProcess(pid_t pid, uint64_t address, void* bytes, size_t count) {
+  const iovec to{bytes, count};
+  const iovec from{reinterpret_cast<void*>(address), count};
+  const ssize_t read = process_vm_readv(pid, &to, 1, &from, 1, 0);
+  if (read == static_cast<ssize_t>(count)) return;
+  throw std::system_error(read < 0 ? errno : EFAULT, std::generic_category(), "process_vm_readv");
+}
+
+int ThreadCount() {
+  cpu_set_t allowed;
+  if (sched_getaffinity(0, sizeof allowed, &allowed) != 0) return kThreadsMax;
+  return std::min(kThreadsMax, CPU_COUNT(&allowed));
+}
+
+class Scanner {
+ public:
+  explicit Scanner(const DigestScan& scan)
+      : scan_(scan),
+        end_(scan.first_page + scan.page_count),
+        next_(scan.first_page),
+        digests_(scan.page_count, scan.digester.of_zeros()) {
+    if (scan.region != nullptr && !scan.marks_discarded) return;
+    const std::string path = "/proc/" + std::to_string(scan.pid) + "/pagemap";
+    const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    // Otherwise the page map only saves reads.
+    if (fd >= 0 || scan.marks_discarded) pagemap_.emplace(fd, path.c_str());
+  }
+
+  DigestRuns Run() {
+    // Starting the helpers takes longer than a range without data does.
+    while (next_ < end_ && !has_read_) TakeSlice();
+    const auto work = [this] {
+      while (next_ < end_) TakeSlice();
+    };
+    std::vector<std::future<void>> helpers;
+    for (int left = ThreadCount() - 1; left > 0 && next_ < end_; left--) {
+      // The library falls back to `deferred` if it cannot start a thread.
+      helpers.push_back(std::async(std::launch::async | std::launch::deferred, work));
+    }
+    work();
+    for (auto& helper : helpers) helper.get();
+    return DigestRuns::Fold(scan_.page_count, [this](uint32_t at) { return digests_[at]; });
+  }
+
+ private:
+  void TakeSlice() {
+    const uint64_t first = next_.fetch_add(kSlicePages);
+    if (first >= end_) return;
+    const uint64_t end = std::min(end_, first + kSlicePages);
+    // The entries come first, because reading a page may map it.
+    uint64_t entries[kSlicePages];
+    if (scan_.marks_discarded) ReadEntries(first, end, entries);
+    scan_.region != nullptr ? DigestMapped(first, end) : DigestForeign(first, end);
+    if (scan_.marks_discarded) MarkDiscarded(first, end, entries);
+  }
+
+  // Reading a hole through the mapping would allocate it. Only the file system may say that a page
+  // is one: a page that is not resident may be in swap. `mincore` tells how far the data surely
+  // goes, where SEEK_HOLE would walk all of a full file for each slice.
+  void DigestMapped(uint64_t first, uint64_t end) {
+    const Region& region = *scan_.region;
+    uint64_t page = region.NextData(first);
+    if (page >= end) return;
+    has_read_ = true;
+    unsigned char resident[kSlicePages];
+    if (mincore(region.page(first), (end - first) * kPageBytes, resident) != 0) {
+      std::fill_n(resident, end - first, 0);
+    }
+    while (page < end) {
+      DigestOf(page) = scan_.digester.Digest(region.page(page));
+      if (++page < end && (resident[page - first] & 1) == 0) page = region.NextData(page);
+    }
+  }
+
+  // Skips the pages that map the kernel's page of zeros, as unused RAM does once QEMU has read it.
+  // A kernel before 6.7 cannot list them, and then all pages are read.
+  void DigestForeign(uint64_t first, uint64_t end) {
+    pagemap::Range zeros[kSlicePages / 2];
+    pagemap::Request request{};
+    request.size = sizeof request;
+    request.start = AddressOf(first);
+    request.end = AddressOf(end);
+    request.ranges = reinterpret_cast<uint64_t>(zeros);
+    request.ranges_count = std::size(zeros);
+    request.category_mask = request.return_mask = pagemap::kPageIsZeroPage;
+    const int found = pagemap_ ? ioctl(pagemap_->fd(), pagemap::kScan, &request) : 0;
+    for (int i = 0; i < found; i++) {
+      ReadForeign(first, (zeros[i].start - scan_.address) / kPageBytes);
+      first = (zeros[i].end - scan_.address) / kPageBytes;
+    }
+    ReadForeign(first, end);
+  }
+
+  void ReadForeign(uint64_t page, uint64_t end) {
+    // Few enough pages to be still in the processor's cache when they are digested.
+    constexpr uint64_t kReadPages = 32;
+    alignas(64) uint8_t bytes[kReadPages][kPageBytes];
+    if (page < end) has_read_ = true;
+    while (page < end) {
+      const uint64_t count = std::min(kReadPages, end - page);
+      ReadProcess(scan_.pid, AddressOf(page), bytes, count * kPageBytes);
+      for (uint64_t i = 0; i < count; i++) DigestOf(page++) = scan_.digester.Digest(bytes[i]);
+    }
+  }
+
+  void ReadEntries(uint64_t first, uint64_t end, uint64_t* entries) const {
+    const size_t bytes = (end - first) * sizeof *entries;
+    const auto position = static_cast<off_t>(AddressOf(first) / kPageBytes * sizeof *entries);
+    const ssize_t read = pread(pagemap_->fd(), entries, bytes, position);
+    if (read == static_cast<ssize_t>(bytes)) return;
+    throw std::system_error(read < 0 ? errno : ESRCH, std::generic_category(), "reading pagemap");
+  }
+
+  void MarkDiscarded(uint64_t first, uint64_t end, const uint64_t* entries) {
+    constexpr uint64_t kPresent = uint64_t{1} << 63;
+    // "Page of a file" and "mapped only here". The kernel's page of zeros has neither.
+    constexpr uint64_t kRealPage = uint64_t{1} << 61 | uint64_t{1} << 56;
+    for (uint64_t page = first; page < end; page++) {
+      const uint64_t entry = entries[page - first];
+      const bool has_memory = (entry & kPresent) != 0 && (entry & kRealPage) != 0;
+      if (!has_memory && DigestOf(page) == scan_.digester.of_zeros()) DigestOf(page) = kNeverLanded;
+    }
+  }
+
+  uint64_t AddressOf(uint64_t page) const { return scan_.address + page * kPageBytes; }
+  PageDigest& DigestOf(uint64_t page) { return digests_[page - scan_.first_page]; }
+
+  const DigestScan& scan_;
+  const uint64_t end_;
+  std::atomic<uint64_t> next_;
+  std::atomic<bool> has_read_{false};
+  std::vector<PageDigest> digests_;
+  std::optional<Descriptor> pagemap_;
+};
+
+}  // namespace
+
+DigestRuns ScanDigests(const DigestScan& scan) { return Scanner(scan).Run(); }
+
+void ProbeProcessPage(pid_t pid, uint64_t address) {
+  uint8_t page[kPageBytes];
+  ReadProcess(pid, address, page, sizeof page);
+}
+
+}  // namespace dwcp

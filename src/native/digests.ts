@@ -1,0 +1,84 @@
+/** Bindings for the page digests that verify a migration. */
+import {
+  type DigestKey,
+  type DigestRun,
+  type Digests,
+  type DigestTable,
+  PAGE_DIGEST_BYTES,
+  type Region,
+} from '../ports/memory.ts';
+import { addon, coded } from './addon.ts';
+import { keyBytes } from './memory.ts';
+
+/** A table of digests in native memory. It lives until the handle is garbage-collected. */
+export type DigestTableHandle = { readonly brand: 'digest table' };
+
+interface NativeRuns {
+  /** For each run, the number of its pages and that of its digests. */
+  readonly counts: Uint32Array;
+  readonly digests: Uint8Array;
+}
+
+/** Memory that begins at `address` in another process. Reading it needs the right to trace that. */
+export interface ProcessMemory {
+  readonly pid: number;
+  readonly address: bigint;
+  /** The same memory, if this process has mapped it too. */
+  readonly region?: Region;
+  /** A page of zeros for which the process has no memory gets a digest of all ones. */
+  readonly marksDiscarded?: boolean;
+}
+
+export type ScannedMemory = ProcessMemory | { readonly region: Region };
+
+export interface DigestAddon {
+  scanDigests(
+    memory: ScannedMemory,
+    firstPage: number,
+    pageCount: number,
+    key: Uint8Array | null,
+    done: (error: Error | null, runs: NativeRuns) => void,
+  ): void;
+  readDigestTable(table: DigestTableHandle, firstPage: number, pageCount: number): NativeRuns;
+  probeProcessPage(pid: number, address: bigint): void;
+}
+
+/**
+ * Digests the pages' current content on other threads. The holes of a region's files count as zeros
+ * and are not read. The region may be closed meanwhile.
+ */
+export async function scanDigests(
+  memory: ScannedMemory,
+  firstPage: number,
+  pageCount: number,
+  key: DigestKey,
+): Promise<Digests> {
+  const answer = await new Promise<Error | NativeRuns>((resolve) => {
+    const done = (error: Error | null, runs: NativeRuns): void => resolve(error ?? runs);
+    coded(() => addon.scanDigests(memory, firstPage, pageCount, keyBytes(key), done));
+  });
+  return coded(() => {
+    if (answer instanceof Error) throw answer;
+    return runsOf(answer);
+  });
+}
+
+export function digestTableOf(handle: DigestTableHandle): DigestTable {
+  return (firstPage, pageCount) =>
+    runsOf(coded(() => addon.readDigestTable(handle, firstPage, pageCount)));
+}
+
+/** Throws, with an `errno`, unless the page at `address` of process `pid` can be read. */
+export function probeProcessPage(pid: number, address: bigint): void {
+  coded(() => addon.probeProcessPage(pid, address));
+}
+
+function runsOf({ counts, digests }: NativeRuns): Digests {
+  const runs: DigestRun[] = [];
+  for (let at = 0, from = 0; at < counts.length; at += 2) {
+    const end = from + (counts[at + 1] ?? 0) * PAGE_DIGEST_BYTES;
+    runs.push({ pageCount: counts[at] ?? 0, bytes: digests.subarray(from, end) });
+    from = end;
+  }
+  return runs;
+}

@@ -1,0 +1,101 @@
+/**
+ * Works on page digests without expanding their repeats, so that the holes of a large memory or a
+ * thin disk cost nothing for each page.
+ */
+import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
+import { assert } from '../../util/assert.ts';
+
+export function pagesIn(digests: Digests): number {
+  return digests.reduce((sum, { pageCount }) => sum + pageCount, 0);
+}
+
+/** The run that has a digest for each of its pages. */
+export function listedRun(bytes: Uint8Array): DigestRun {
+  return { pageCount: bytes.length / PAGE_DIGEST_BYTES, bytes };
+}
+
+/** As `listedRun`, but with one digest if all are equal. */
+export function foldedRun(bytes: Uint8Array): DigestRun {
+  for (let at = PAGE_DIGEST_BYTES; at < bytes.length; at += 1) {
+    if (bytes[at] !== bytes[at - PAGE_DIGEST_BYTES]) return listedRun(bytes);
+  }
+  return { ...listedRun(bytes), bytes: bytes.subarray(0, PAGE_DIGEST_BYTES) };
+}
+
+export function isRepeat({ pageCount, bytes }: DigestRun): boolean {
+  return bytes.length < pageCount * PAGE_DIGEST_BYTES;
+}
+
+/** Returns a new array with a digest for each page. */
+export function listDigests(digests: Digests): Uint8Array {
+  const all = new Uint8Array(pagesIn(digests) * PAGE_DIGEST_BYTES);
+  let from = 0;
+  for (const { pageCount, bytes } of digests) {
+    const run = all.subarray(from, from + pageCount * PAGE_DIGEST_BYTES);
+    run.set(bytes);
+    for (let filled = bytes.length; filled < run.length; filled *= 2)
+      run.copyWithin(filled, 0, filled);
+    from += run.length;
+  }
+  return all;
+}
+
+/** Removes up to `pagesMax` pages from the first of `runs`, and returns them. */
+export function takeRun(runs: DigestRun[], pagesMax: number): DigestRun {
+  const [run] = runs;
+  assert(run !== undefined, 'there are pages left');
+  if (run.pageCount <= pagesMax) {
+    runs.shift();
+    return run;
+  }
+  const cut = pagesMax * PAGE_DIGEST_BYTES;
+  const { bytes } = run;
+  const [head, tail] = isRepeat(run)
+    ? [bytes, bytes]
+    : [bytes.subarray(0, cut), bytes.subarray(cut)];
+  runs[0] = { pageCount: run.pageCount - pagesMax, bytes: tail };
+  return { pageCount: pagesMax, bytes: head };
+}
+
+/**
+ * Calls `visit`, in order, for the pages whose digests differ: once for all pages where two repeats
+ * meet, and otherwise once for each. `digest` is that of `left`, and `index` counts from its start.
+ */
+export function forEachDifference(
+  left: Digests,
+  right: Digests,
+  visit: (index: number, pageCount: number, digest: Uint8Array) => void,
+): void {
+  assert(pagesIn(left) === pagesIn(right), 'a digest for every page');
+  const others = [...right];
+  let index = 0;
+  for (const run of left) {
+    for (const rest = [run]; rest[0] !== undefined; ) {
+      const other = takeRun(others, rest[0].pageCount);
+      compareRuns(takeRun(rest, other.pageCount), other, index, visit);
+      index += other.pageCount;
+    }
+  }
+}
+
+function compareRuns(
+  left: DigestRun,
+  right: DigestRun,
+  index: number,
+  visit: Parameters<typeof forEachDifference>[2],
+): void {
+  // A digest from the wire may lie at any address, and reading a `bigint` would allocate.
+  const one = new DataView(left.bytes.buffer, left.bytes.byteOffset, left.bytes.length);
+  const other = new DataView(right.bytes.buffer, right.bytes.byteOffset, right.bytes.length);
+  const leftStep = isRepeat(left) ? 0 : PAGE_DIGEST_BYTES;
+  const rightStep = isRepeat(right) ? 0 : PAGE_DIGEST_BYTES;
+  const pageCount = leftStep + rightStep === 0 ? left.pageCount : 1;
+  for (let page = 0; page < left.pageCount; page += pageCount) {
+    const at = page * leftStep;
+    const otherAt = page * rightStep;
+    const isEqual =
+      one.getInt32(at, true) === other.getInt32(otherAt, true) &&
+      one.getInt32(at + 4, true) === other.getInt32(otherAt + 4, true);
+    if (!isEqual) visit(index + page, pageCount, left.bytes.subarray(at, at + PAGE_DIGEST_BYTES));
+  }
+}

@@ -1,0 +1,94 @@
+/** Verification with runs of digests finds what a comparison page by page would find. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { dwcp } from '#wire';
+import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
+import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
+import {
+  foldedRun,
+  forEachDifference,
+  listDigests,
+  listedRun,
+  pagesIn,
+  takeRun,
+} from '../../src/protocols/migration/digest-runs.ts';
+import { DIGEST_BLOCK_PAGES, DIGEST_PIECE_PAGES } from '../../src/protocols/migration/types.ts';
+
+const PAGES = 40;
+/** Digests that differ in one byte only, in either half. */
+const digest = fc.constantFrom(0n, 1n, 1n << 56n);
+const bytesOf = (digests: readonly bigint[]): Uint8Array =>
+  new Uint8Array(BigUint64Array.from(digests).buffer);
+const run: fc.Arbitrary<DigestRun> = fc.oneof(
+  fc.array(digest, { minLength: 1 }).map((digests) => listedRun(bytesOf(digests))),
+  fc.record({
+    pageCount: fc.integer({ min: 1, max: 20 }),
+    bytes: digest.map((one) => bytesOf([one])),
+  }),
+);
+const memory: fc.Arbitrary<Digests> = fc.array(run, { minLength: PAGES }).map((runs) => {
+  const taken: DigestRun[] = [];
+  while (pagesIn(taken) < PAGES) taken.push(takeRun(runs, PAGES - pagesIn(taken)));
+  return taken;
+});
+const listOf = (digests: Digests): readonly bigint[] => [
+  ...new BigUint64Array(listDigests(digests).buffer),
+];
+
+test('runs differ in the same pages as their lists', () => {
+  fc.assert(
+    fc.property(memory, memory, (left, right) => {
+      const found: [number, bigint | undefined][] = [];
+      forEachDifference(left, right, (index, pageCount, bytes) => {
+        for (let at = 0; at < pageCount; at += 1)
+          found.push([index + at, listOf([listedRun(bytes)])[0]]);
+      });
+      const others = listOf(right);
+      assert.deepEqual(
+        found,
+        [...listOf(left).entries()].filter(([at, one]) => one !== others[at]),
+      );
+    }),
+  );
+});
+
+test('runs cross the wire unchanged', () => {
+  fc.assert(
+    fc.property(memory, (digests) => {
+      const wire = dwcp.DigestBlock.encode(encodeDigests(digests)).finish();
+      const decoded = decodeDigests(dwcp.DigestBlock.decode(wire));
+      assert.ok(typeof decoded !== 'string');
+      assert.deepEqual(listOf(decoded), listOf(digests));
+    }),
+  );
+});
+
+test("a disk's block is folded only if all of its digests are equal", () => {
+  const equal = bytesOf(Array.from({ length: 100 }, () => 7n));
+  assert.deepEqual(encodeDigests([foldedRun(equal)]), {
+    digests: bytesOf([7n]),
+    equalPages: 100,
+    runs: [],
+  });
+  for (const at of [0, 401, 799]) {
+    const digests = equal.with(at, 9);
+    assert.deepEqual(encodeDigests([foldedRun(digests)]), { digests, runs: [] });
+  }
+});
+
+test('a malformed or oversized block is refused', () => {
+  const one = new Uint8Array(PAGE_DIGEST_BYTES);
+  const full = new Uint8Array(DIGEST_BLOCK_PAGES * PAGE_DIGEST_BYTES);
+  for (const block of [
+    {},
+    { digests: new Uint8Array(7) },
+    { equalPages: 2 },
+    { digests: new Uint8Array(16), equalPages: 2 },
+    { digests: one, equalPages: 2 ** 32 - 1 },
+    { digests: one, runs: [{}] },
+    { digests: full, runs: [{ digests: one }] },
+    { digests: one, runs: [{ digests: one, equalPages: DIGEST_PIECE_PAGES }] },
+  ])
+    assert.match(String(decodeDigests(block)), /^a list of memory checksums/);
+});
