@@ -11,7 +11,7 @@ import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmet } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
-import type { MemoryDigests } from '../vmm/ram.ts';
+import type { MemoryDigests, RamDigests } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
 import type { DomainRam } from './memory.ts';
@@ -89,7 +89,10 @@ export interface DomainNote extends DomainId {
   /** The QEMU that the note is about. Absent until Prepare has started it. */
   readonly pid?: number | undefined;
   readonly keeper?: ProcessId | undefined;
-  /** Set from before Begin until the migration is undone, or the source is removed. */
+  /**
+   * Set from before Begin until the migration is undone, or the source is removed. A note that
+   * replaces a lost one has it too, although there may have been no migration.
+   */
   readonly outgoing?: OutgoingNote | undefined;
   /** Set from before Prepare until the domain has arrived and is defined, or is discarded. */
   readonly incoming?: IncomingNote | undefined;
@@ -100,8 +103,6 @@ export interface OutgoingNote {
   readonly wasRunning: boolean;
   /** QEMU's `downtime-limit` before the migration. */
   readonly downtimeLimitMs: number;
-  /** The note replaces a lost one, so there may have been no migration. */
-  readonly isAssumed?: true;
 }
 
 export interface IncomingNote {
@@ -164,6 +165,6 @@ export interface DomainStreams {
   openDigests(vm: StreamedVm, key: DigestKey, done: Completion<MemoryDigests>): void;
   /** As `DestinationSlot.openFeeder`. */
   openFeeder(options: FeederOptions, pid: number): Feeder;
-  /** Digests of a destination QEMU's own memory. Throws when it cannot be read. */
-  readDigests(pid: number, of: IncomingOptions, firstPage: number, pageCount: number): Uint8Array;
+  /** Digests of a destination QEMU's own memory. */
+  openArrivedDigests(pid: number, of: IncomingOptions): RamDigests;
 }

@@ -2,12 +2,14 @@
  * The source side of a migration through QEMU's migration stream. Connects the `StreamSource` state
  * machine to a `Carrier`, which transports the stream to the destination.
  */
+
 import type {
   MemoryPath,
   OutgoingMigration,
   RoundReport,
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
+import type { Digests } from '../../../ports/memory.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { Carrier } from '../../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
@@ -18,14 +20,9 @@ import {
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
-import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { isStartOver } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
-import {
-  type DataPath,
-  type StreamRoute,
-  stagingBytesFor,
-} from '../../../protocols/vmm/source/data-path.ts';
+import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../../vmm/carrier.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
@@ -45,7 +42,7 @@ export class StreamOutgoing implements OutgoingMigration {
 
   constructor(
     parts: SourceParts,
-    { memory, route }: DataPath,
+    { memory, route, stagingBytes = 0 }: DataPath,
     digests: MemoryDigests,
     connection: DedicatedConnection | null,
   ) {
@@ -56,7 +53,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#parts = parts;
     this.#digests = digests;
     this.#connection = connection;
-    this.#carrier = this.#openCarrier(route);
+    this.#carrier = this.#openCarrier(route, stagingBytes);
     const rounds = { socketPath, route, waitsForPause };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
     this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
@@ -123,7 +120,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#runner.request({ type: 'postcopy' }, done);
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     this.#digests.read(firstPage, pageCount, done);
   }
 
@@ -151,7 +148,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#runner.send({ type: 'carrierFailed', error });
   }
 
-  #openCarrier(route: StreamRoute): Carrier {
+  #openCarrier(route: StreamRoute, stagingBytes: number): Carrier {
     const { vm, options, socketPath: listenPath } = this.#parts;
     const later = (run: () => void): void => vm.memory.host.later(run);
     if (this.#connection !== null) return overConnection(this.#connection, later);
@@ -160,8 +157,7 @@ export class StreamOutgoing implements OutgoingMigration {
       this.#runner.send({ type: 'carrierFailed', error });
     const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
     if (route === 'pages') {
-      const { endpoint, digestKey } = options;
-      const stagingBytes = stagingBytesFor(readEndpoint(endpoint).memory, digestKey);
+      const { digestKey } = options;
       const ramBlocks = this.#digests.blocks;
       return vm.memory.openPageCarrier({ ...carried, ramBlocks, stagingBytes }, digestKey);
     }
