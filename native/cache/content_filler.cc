@@ -3,6 +3,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <system_error>
+
 #include "memory/page_kernels.h"
 
 namespace dwcp {
@@ -12,6 +14,15 @@ namespace {
 // could then starve while it holds the cache's lock.
 constexpr int kNiceness = 15;
 constexpr uint64_t kPagesPerLook = 64;
+
+// A file that cannot be searched is not cached.
+uint64_t NextData(const Region& region, uint64_t page) {
+  try {
+    return region.NextData(page);
+  } catch (const std::system_error&) {
+    return region.page_count();
+  }
+}
 
 }  // namespace
 
@@ -70,11 +81,13 @@ void ContentFiller::Run() {
   }
 }
 
-// The guest may still run, so each page is copied first. The copy is hashed and stored.
+// The guest may still run, so each page is copied first. The copy is hashed and stored. Holes are
+// skipped, because reading them would allocate memory.
 void ContentFiller::Store(Region& region) {
   alignas(4096) uint8_t copy[kPageBytes];
-  for (uint64_t page = 0; page < region.page_count(); page++) {
-    if (page % kPagesPerLook == 0 && stopping()) return;
+  for (uint64_t page = 0, count = 0; (page = NextData(region, page)) < region.page_count();
+       page++) {
+    if (count++ % kPagesPerLook == 0 && stopping()) return;
     region.Read(page, copy);
     if (region.error() != 0) return;
     if (IsZeroPage(copy)) continue;

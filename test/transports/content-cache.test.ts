@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import {
+  fstatSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -107,6 +108,18 @@ test('the store keeps its bound on disk whatever it is given, and what is used s
   await filled(cache);
   assert.equal(countersOf(cache).storedPages, before.storedPages, 'all of it was still there');
   assert.deepEqual([before.writeErrors, before.corruptPages], [0, 0]);
+  cache.close();
+});
+
+test('caching a region leaves its holes unallocated', async () => {
+  const cache = openCache(join(folder, 'holes'), 'x'.repeat(32), 4 * MIB);
+  const region = createRegion({ name: 'sparse', sizeBytes: 64 * MIB });
+  writeSync(region.fd, randomBytes(PAGE_BYTES), 0, PAGE_BYTES, 32 * MIB);
+  const { blocks } = fstatSync(region.fd);
+  assert.ok(cache.keep(region));
+  await filled(cache);
+  assert.deepEqual([countersOf(cache).pages, fstatSync(region.fd).blocks], [1, blocks]);
+  region.close();
   cache.close();
 });
 
