@@ -43,6 +43,24 @@ test('a later batch waits for the card, and no card writes beside an earlier bat
   assert.ok(batches.mayWriteDirectly());
 });
 
+test('a batch starts beside an unfinished one only if it lies beyond its pages', () => {
+  const batches = new PageBatches(2 ** 20);
+  for (const pages of [[1, 70_000], [], [70_001], [70_001]]) batches.add(pages, 0);
+  assert.deepEqual([batches.take(4), batches.take(4)], [[1, 70_000], [70_001]]);
+  assert.ok(!batches.hasWork());
+  batches.built(0, 2);
+  assert.equal(batches.takeLanded(2), 0, 'the first batch is not in a chunk yet');
+  batches.built(0, 2);
+  assert.deepEqual([batches.takeLanded(2), batches.take(4)], [3, [70_001]]);
+});
+
+test('a batch that starts beside another is not written by the card', () => {
+  const batches = new PageBatches(8);
+  for (const page of [1, 2]) batches.add([page], 0);
+  batches.take(1);
+  assert.deepEqual([batches.hasWork(), batches.mayWriteDirectly()], [true, false]);
+});
+
 test('refusals are repeated, and an answer that crosses the repetition counts', () => {
   const log = new RefusalLog();
   log.add(5);

@@ -52,11 +52,11 @@ Napi::Value Ack(ReceiveCore& core, Arguments given) {
   return out;
 }
 
-// PageBatches plus the slice of pages (`share`) from which a chunk is being built. JavaScript
-// builds one chunk at a time, so the slice can stay here and needs no JavaScript wrapper.
+// PageBatches plus the slices of pages from which chunks are being built. JavaScript finishes the
+// newest first, so the slices can stay here and need no JavaScript wrapper.
 struct SerialBatches : PageBatches {
   using PageBatches::PageBatches;
-  Share share;
+  std::vector<Share> shares;
 };
 
 void AddBatch(SerialBatches& batches, Arguments given) {
@@ -69,7 +69,7 @@ void AddBatch(SerialBatches& batches, Arguments given) {
 }
 
 Numbers TakeShare(SerialBatches& batches, Arguments given) {
-  const auto& share = batches.share = batches.Take(given[0]);
+  const auto& share = batches.shares.emplace_back(batches.Take(given[0]));
   Numbers pages;
   for (uint64_t page = share.first; page < share.end; page = share.After(page))
     pages.push_back(page);
@@ -77,7 +77,9 @@ Numbers TakeShare(SerialBatches& batches, Arguments given) {
 }
 
 void BuiltShare(SerialBatches& batches, Arguments given) {
-  const auto share = std::exchange(batches.share, {});
+  DWCP_CHECK(!batches.shares.empty(), "a taken slice is built only once");
+  const auto share = batches.shares.back();
+  batches.shares.pop_back();
   batches.Built(share, share.end, given[0], given[1]);
 }
 
@@ -139,7 +141,8 @@ void ExportPageBatches(Napi::Object exports) {
       W::Method("add", AddBatch),
       W::Method("hasWork", [](auto& c, Arguments) { return c.HasWork(); }),
       W::Method("take", TakeShare),
-      W::Method("isResend", [](auto& c, Arguments) { return c.share.is_resend; }),
+      W::Method("isResend",
+                [](auto& c, Arguments) { return !c.shares.empty() && c.shares.back().is_resend; }),
       W::Method("built", BuiltShare),
       W::Method("released", [](auto& c, Arguments a) { c.Released(a[0], a[1]); }),
       W::Method("takeLanded", [](auto& c, Arguments a) { return c.TakeLanded(a[0]); }),
