@@ -1,5 +1,8 @@
 /** The decisions about a VM's taps, on interfaces as `ip -j -d link` prints them. */
 import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import {
   type Attachment,
@@ -16,8 +19,10 @@ import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.t
 import { remarkOnTaps } from '../../src/hypervisors/qemu/network/source-remarks.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
+import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
 import { type Link, outputOf, query, vlansOf } from '../../src/hypervisors/vmm/host/iproute.ts';
 import { RemarkList, readRemarks, refusalOf } from '../../src/protocols/migration/remarks.ts';
+import { until } from '../util/until.ts';
 
 const MAC = '52:54:00:00:00:01';
 
@@ -199,4 +204,17 @@ test('an older destination gets a plain tap, and none that it would strip', () =
   );
   assert.match(refusal(bridged(isolated, { mtu: 9000 })), /\(MTU 9000, isolated on\)/);
   assert.equal(refusal(bridged(isolated, { isPersistent: true })), '');
+});
+
+test('a command that hangs ends with its shell, and then runs by itself', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'dwcp-shell-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'pid');
+  // The first run gives its shell the signal of the time-out, and hangs.
+  const script = 'test -e "$0" && exec echo again; echo $$ > "$0"; kill -TERM $PPID; exec sleep 25';
+  const output = outputOf(['sh', '-c', script, file]);
+  await until(() => textOf(file) !== '', 'the command runs');
+  const isSleeping = (): boolean => textOf(`/proc/${Number(textOf(file))}/cmdline`) !== '';
+  await until(() => !isSleeping(), 'it has ended', { withinMs: 20_000 });
+  assert.equal(await output, 'again\n');
 });

@@ -51,21 +51,26 @@ const TIMEOUT_MS = 30_000;
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
 const COMPLAINT_MAX = 500;
 
+/** Each command's output, or null if it failed. Empty if the shell itself failed. */
+type Outputs = ReadonlyMap<string, string | null>;
+
 interface Batch {
   readonly lines: Set<string>;
-  /** Null if the shell failed. */
-  readonly outputs: Promise<ReadonlyMap<string, string> | null>;
+  readonly outputs: Promise<Outputs>;
 }
 
 /** The batch that has not started yet. */
 let batch: Batch | null = null;
 
 /** Resolves with the command's output. Rejects with an `Error` that says what it complained of. */
-export function run({ argv, env }: Command): Promise<string> {
+export function run(
+  { argv, env }: Command,
+  killSignal: NodeJS.Signals = 'SIGKILL',
+): Promise<string> {
   const [program = '', ...args] = argv;
   const options = {
     timeout: TIMEOUT_MS,
-    killSignal: 'SIGKILL',
+    killSignal,
     maxBuffer: OUTPUT_BYTES_MAX,
     // A service's PATH often lacks the directories of `bridge` and `tc`.
     env: { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin:/sbin`, ...env },
@@ -97,45 +102,44 @@ export function iproute(...argv: readonly string[]): Promise<string> {
  * one shell, because each process that the agent starts blocks it for several milliseconds.
  */
 export async function outputOf(argv: readonly string[]): Promise<string | null> {
-  const output = await outputInBatch(argv);
+  const answer = await runInBatch(argv);
   // One command that hangs must not make the others count as failed.
-  return output === undefined ? run({ argv }).catch(() => null) : output;
+  return answer.hasRun ? answer.output : run({ argv }).catch(() => null);
 }
 
-/** Null if the command failed, and undefined if the shell did. */
-async function outputInBatch(argv: readonly string[]): Promise<string | null | undefined> {
+async function runInBatch(
+  argv: readonly string[],
+): Promise<{ readonly hasRun: boolean; readonly output: string | null }> {
   const line = argv.map(shellQuote).join(' ');
-  const { lines, outputs } = currentBatch();
-  lines.add(line);
-  const shared = await outputs;
-  return shared === null ? undefined : (shared.get(line) ?? null);
+  batch ??= newBatch();
+  batch.lines.add(line);
+  const outputs = await batch.outputs;
+  return { hasRun: outputs.has(line), output: outputs.get(line) ?? null };
 }
 
-function currentBatch(): Batch {
+function newBatch(): Batch {
   const lines = new Set<string>();
-  batch ??= {
-    lines,
-    outputs: Promise.resolve().then(() => {
-      batch = null;
-      return runInShell([...lines]).catch(() => null);
-    }),
-  };
-  return batch;
+  const outputs = Promise.resolve().then(() => {
+    batch = null;
+    return runInShell([...lines]).catch((): Outputs => new Map());
+  });
+  return { lines, outputs };
 }
 
-/** The outputs of the commands that succeeded. */
-async function runInShell(lines: readonly string[]): Promise<ReadonlyMap<string, string>> {
-  const script = lines.map((line) => `${line}; printf '\\0%s\\0' $?`).join('\n');
-  const fields = (await run({ argv: ['/bin/sh', '-c', script] })).split('\0');
+async function runInShell(lines: readonly string[]): Promise<Outputs> {
+  // A shell runs its trap during `wait`, but not while a command is in the foreground.
+  const commands = lines.map((line) => `${line} & wait $!; printf '\\0%s\\0' $?`);
+  const script = ["trap 'kill -KILL $!; exit 1' TERM", ...commands].join('\n');
+  const fields = (await run({ argv: ['/bin/sh', '-c', script] }, 'SIGTERM')).split('\0');
   return new Map(
-    lines.flatMap((line, at) => (fields[2 * at + 1] === '0' ? [[line, fields[2 * at] ?? '']] : [])),
+    lines.map((line, at) => [line, fields[2 * at + 1] === '0' ? (fields[2 * at] ?? '') : null]),
   );
 }
 
 export async function query<T>(program: string, ...args: readonly string[]): Promise<readonly T[]> {
   const argv = [program, '-j', ...args];
   // A command that failed runs again by itself, to learn its complaint.
-  const text = (await outputInBatch(argv)) ?? (await iproute(...argv));
+  const text = (await runInBatch(argv)).output ?? (await iproute(...argv));
   return JSON.parse(text.trim() || '[]') as readonly T[];
 }
 
