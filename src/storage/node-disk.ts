@@ -90,6 +90,11 @@ export class NodeDisk implements Disk {
 
   truncate(name: string, length: number, done: Completion<void>): void {
     this.#ask<void>(name, done, (answer) => {
+      // Every record begins as a new, empty file. This makes it in one trip instead of three.
+      if (length === 0 && !this.#files.has(name)) {
+        this.#synced.delete(name);
+        return this.#create(name, fs.constants.O_TRUNC, (error) => answer(error));
+      }
       this.#toWrite(name, (error, fd) => {
         if (error !== null) return answer(error);
         this.#synced.delete(name);
@@ -241,12 +246,16 @@ export class NodeDisk implements Disk {
   #toWrite(name: string, answer: Answer<number>): void {
     this.#withFile(name, fs.constants.O_RDWR, (missing, found) => {
       if (missing === null || codeOf(missing) !== 'ENOENT') return answer(missing, found);
-      const create = (then: Answer<number>): void =>
-        this.#withFile(name, fs.constants.O_RDWR | fs.constants.O_CREAT, then);
-      this.#inFolder(name, create, (error, fd) => {
-        if (error === null) this.#changed.add(dirname(name));
-        answer(error, fd);
-      });
+      this.#create(name, 0, answer);
+    });
+  }
+
+  #create(name: string, flags: number, answer: Answer<number>): void {
+    const create = (then: Answer<number>): void =>
+      this.#withFile(name, fs.constants.O_RDWR | fs.constants.O_CREAT | flags, then);
+    this.#inFolder(name, create, (error, fd) => {
+      if (error === null) this.#changed.add(dirname(name));
+      answer(error, fd);
     });
   }
 
