@@ -187,11 +187,12 @@ export class DestinationSession {
   #running({ outcome, state }: Arrived, context: Context): void {
     const { epoch } = this.#machine;
     if (outcome.ok) this.#received = outcome.value;
-    if (outcome.ok) context.effect(() => this.#options.received(outcome.value, epoch, state));
     const reference: Outcome<GuestReference> = outcome.ok
       ? succeeded(outcome.value.reference)
       : failed(outcome.error);
     this.#step({ type: 'resumed', outcome: reference }, context);
+    // Only now, so that the news for the source does not wait for the node's work.
+    if (outcome.ok) context.effect(() => this.#options.received(outcome.value, epoch, state));
   }
 
   #step(input: DestinationInput, context: Context): void {

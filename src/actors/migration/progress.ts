@@ -39,10 +39,10 @@ export function added(now: Transferred, before: Transferred): Transferred {
 }
 
 /**
- * The weight of the newest sample in the moving average of the throughput. At ten samples a second,
+ * The weight of the newest sample in the moving average of the throughput. At five samples a second,
  * the average covers about half a second.
  */
-const SMOOTHING = 0.2;
+const SMOOTHING = 0.35;
 
 export class GoodputMeter {
   #bytes = 0;
@@ -115,6 +115,15 @@ const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
 export function publicPhase(phase: SourcePhase, failure: DwcpError | null): MigrationPhase {
   const told = SOURCE_PHASES[phase];
   return told === 'failed' && failure?.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : told;
+}
+
+/** The steps of a switchover that usually take a few milliseconds of the downtime. */
+const BRIEF_PHASES: ReadonlySet<SourcePhase> = new Set(['awaitLoaded', 'fencePersisting']);
+
+/** False if a step of the source can wait for the next periodic status, as a brief one can. */
+export function isShownAtOnce(before: SourcePhase, after: SourcePhase): boolean {
+  if (SOURCE_PHASES[before] !== SOURCE_PHASES[after]) return true;
+  return before !== after && !BRIEF_PHASES.has(after);
 }
 
 export const DESTINATION_PHASES: Readonly<Record<DestinationPhase, MigrationPhase>> = {

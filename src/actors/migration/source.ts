@@ -40,6 +40,7 @@ import {
 import { openSource } from './handover.ts';
 import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
 import { OpenEnd } from './open-end.ts';
+import { isShownAtOnce } from './progress.ts';
 import { returnPathGap } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import { outgoingSettings, type SourceSessionOptions } from './source-options.ts';
@@ -54,7 +55,7 @@ export type SourceMessage =
   | { readonly type: 'measured'; readonly outcome: Outcome<RoundReport> }
   | { readonly type: 'sample' };
 
-const SAMPLE_INTERVAL_US = 100_000;
+const SAMPLE_INTERVAL_US = 200_000;
 
 type Context = ActorContext<SourceMessage>;
 
@@ -225,7 +226,7 @@ export class SourceSession {
     this.#report.stepped(context.nowUs());
     for (const effect of effects) this.#perform(effect, context);
     const isRecorded = input.type === 'stored' && input.token === 'outdated';
-    if ((before !== after || isRecorded) && !this.#isFinished) this.#publish(context);
+    if ((isShownAtOnce(before, after) || isRecorded) && !this.#isFinished) this.#publish(context);
   }
 
   #perform(effect: SourceEffect, context: Context): void {

@@ -10,7 +10,7 @@ import { firstBeatUs, nextBeatUs } from '../host/beat.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';
-import { type ManagedGuest, statusOf } from './managed-guest.ts';
+import { isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
   GuestNews,
   GuestNoted,
@@ -298,10 +298,10 @@ export class GuestTable {
     if (this.#guests.size > 0) this.#pollLater(context);
   }
 
-  #isUnchanged({ guest, epoch, migrationId }: ManagedGuest): boolean {
-    if (!guest.isUnchanged || migrationId !== null || this.#openLooks.get(guest)) return false;
-    const shown = this.#options.view.guests.get(guest.reference.name);
-    return shown?.migrationId === null && shown.epoch === epoch;
+  #isUnchanged(managed: ManagedGuest): boolean {
+    const { guest } = managed;
+    if (!guest.isUnchanged || this.#openLooks.get(guest)) return false;
+    return isStatusCurrent(managed, this.#options.view);
   }
 
   #pollLater(context: NodeContext): void {

@@ -50,3 +50,15 @@ export function statusOf(
     workload: workload ?? view.guests.get(name)?.workload ?? null,
   };
 }
+
+/**
+ * Whether the shown status still holds, if nothing has happened to the VM itself. Once a migration
+ * has paused the VM, its status also changes with the migration's phase.
+ */
+export function isStatusCurrent(managed: ManagedGuest, view: NodeView): boolean {
+  const shown = view.guests.get(managed.guest.reference.name);
+  const migrationId = managed.migrationId && askedId(managed.migrationId);
+  if (shown?.migrationId !== migrationId || shown.epoch !== managed.epoch) return false;
+  if (migrationId === null) return true;
+  return shown.state === 'running' && view.migrations.get(migrationId)?.phase === 'precopy';
+}
