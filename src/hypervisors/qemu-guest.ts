@@ -88,7 +88,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
         const found = running(dataDir, options.qmpPath);
         await awaitStarted(found.process);
         refuseStaleProcess(dataDir, name, found.process.pid);
-        const guest = await manage({ ...declared, ...found, qemu: host.qemu ?? DEFAULT_QEMU });
+        const { guest } = await manage({ ...declared, ...found, qemu: host.qemu ?? DEFAULT_QEMU });
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
@@ -109,7 +109,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
         });
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
-      const guest = await manage({ ...declared, args, monitors, qemu, ...started });
+      const { guest } = await manage({ ...declared, args, monitors, qemu, ...started });
       refuseStaleProcess(dataDir, name, started.process.pid);
       return guest;
     } catch (error) {

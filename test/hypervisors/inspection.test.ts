@@ -1,12 +1,18 @@
 /** The shortcuts by which a VM is inspected quickly. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fingerprintOfImage } from '../../src/hypervisors/image-files.ts';
+import { readContent } from '../../src/hypervisors/vmm/disks/contents/content.ts';
+import { hashBootFiles } from '../../src/hypervisors/vmm/disks/contents/named-files.ts';
 import { snapshotOf } from '../../src/hypervisors/vmm/qmp-snapshot.ts';
+import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
+import { applySettings } from '../../src/protocols/vmm/settings.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { promised } from '../../src/util/promised.ts';
 
 test('a snapshot sends each distinct query once, and the next snapshot asks again', async () => {
   let asked = 0;
@@ -28,4 +34,35 @@ test("a file's fingerprint covers the samples that every release takes", async (
       hash.update(bytes.subarray(at, at + 65_536));
     assert.equal(await fingerprintOfImage(join(folder, 'image')), hash.digest('hex'));
   }
+});
+
+test('a kernel that was hashed ahead is not read again, even after one that is missing', async () => {
+  const kernel = '/bin/bash';
+  const readBytes = (): number => Number(/\d+/.exec(readFileSync('/proc/self/io', 'utf8')));
+  await hashBootFiles({ args: ['-initrd', '/no/such/file', '-kernel', kernel], folder: '/' });
+  const before = readBytes();
+  assert.match((await readContent(kernel, false))?.digest ?? '', /^\w{64}$/);
+  assert.ok(readBytes() - before < statSync(kernel).size / 2);
+});
+
+test('only the settings that differ are sent to QEMU', async () => {
+  const answers: Readonly<Record<string, unknown>> = {
+    'query-migrate-capabilities': ['events', 'xbzrle'].map((capability) => {
+      return { capability, state: true };
+    }),
+    'query-migrate-parameters': { 'downtime-limit': 20, 'max-cpu-throttle': 99 },
+  };
+  const sent: unknown[] = [];
+  const execute = (command: string, args: unknown, done: Completion<unknown>): void => {
+    if (!(command in answers)) sent.push(args);
+    queueMicrotask(() => done(succeeded(answers[command])));
+  };
+  const capabilities = { events: false, xbzrle: true };
+  const parameters = { 'downtime-limit': 300, 'max-cpu-throttle': 99 };
+  const dialogue = applySettings({ capabilities, parameters });
+  await promised<void>((done) => runDialogue({ execute }, dialogue, done));
+  assert.deepEqual(sent, [
+    { capabilities: [{ capability: 'events', state: false }] },
+    { 'downtime-limit': 300 },
+  ]);
 });

@@ -49,6 +49,21 @@ test('private RAM takes the stream, and the reason has the argument that shares 
   assert.match(reason ?? '', /"n0" is not in a shared file.*memory-backend-file.*share=on/);
 });
 
+test('RAM files are found in one round trip, and also if QEMU tells neither sharing nor addresses', async (t) => {
+  const { pid, qmp, ram } = await start(t, [join(scratch(t), 'a'), join(scratch(t), 'b')]);
+  assert.ok('files' in ram && ram.files.length === 2);
+  for (const isOld of [false, true]) {
+    const asked = new Set<string>();
+    const ask = async <T>(command: string, args = {}): Promise<T> => {
+      asked.add(command);
+      const text = JSON.stringify(await qmp.ask(command, args));
+      return JSON.parse(isOld ? text.replace(/"share"|0x/g, (found) => found.toUpperCase()) : text);
+    };
+    assert.deepEqual(await findRam({ ask }, pid), ram);
+    assert.equal(asked.has('qom-get'), isOld);
+  }
+});
+
 test('under KVM the direct path is taken only where the host allows it', async (t) => {
   const { pid, ram } = await start(t, [join(scratch(t), 'ram')]);
   const reason = await directObstacle(underKvm(true), pid, ram, false);

@@ -9,6 +9,7 @@ import { z } from 'zod';
 import { longPath } from '../short-path.ts';
 import { type CommandOption, Settings } from '../vmm/command-line.ts';
 import { placed } from '../vmm/inventory.ts';
+import { SELDOM } from '../vmm/parse-options.ts';
 import { RUN_DIRECTORY } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
 import { chardevMonitorOf } from './launch-arguments.ts';
@@ -66,7 +67,7 @@ function isControl(option: CommandOption): boolean {
 
 /** Validates a peer's list of monitors. A malformed list yields no monitors. */
 export function asMonitors(value: unknown): readonly Monitor[] {
-  const checked = monitorsSchema.safeParse(value ?? []);
+  const checked = monitorsSchema.safeParse(value ?? [], SELDOM);
   return checked.success ? checked.data : [];
 }
 

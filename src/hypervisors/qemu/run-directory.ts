@@ -10,6 +10,7 @@ import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { HOST_RECORDS } from '../host-records.ts';
 import { ifPresent, listRecordFiles, type RecordRead, readRecordFile } from '../record-file.ts';
+import { SELDOM } from '../vmm/parse-options.ts';
 import { guestsDirectory } from '../vmm/run-directory.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
 import { settingsSchema } from './settings-schema.ts';
@@ -117,11 +118,13 @@ export class RunRecords {
   }
 
   notePauseCause(cause: PauseCause): void {
+    // Replacing a file can take milliseconds, and the switchover mostly repeats the same cause.
+    if (ifPresent(this.#read(PAUSE_CAUSE, String)) === cause) return;
     this.#files.write(this.#path(PAUSE_CAUSE), cause);
   }
 
   savedSettings(): SavedSettings | null {
-    const read = this.#read(SETTINGS, (text) => settingsSchema.parse(JSON.parse(text)));
+    const read = this.#read(SETTINGS, (text) => settingsSchema.parse(JSON.parse(text), SELDOM));
     return read.type === 'unreadable' ? 'unknown' : ifPresent(read);
   }
 
@@ -196,7 +199,7 @@ export class QemuRecords {
 }
 
 function parseRecord(text: string): QemuRecord {
-  return recordSchema.parse(JSON.parse(text));
+  return recordSchema.parse(JSON.parse(text), SELDOM);
 }
 
 function unrecorded({ name, pid }: GuestReference, directory: string): DwcpError {

@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import { describeImage } from '../../protocols/vmm/disks/image-names.ts';
+import { SELDOM } from './parse-options.ts';
 
 export interface VmDefinition {
   /** The machine type by its versioned name, such as `pc-q35-10.0`. */
@@ -121,7 +122,7 @@ const schema: z.ZodType<VmDefinition> = z.object({
 
 /** Validates a definition from a peer. Null when the value is malformed. */
 export function asDefinition(value: unknown): VmDefinition | null {
-  const checked = schema.safeParse(value);
+  const checked = schema.safeParse(value, SELDOM);
   return checked.success ? checked.data : null;
 }
 

@@ -15,6 +15,7 @@ import type { CopiedDisk, DiskOffer, DiskTerms, OutgoingDisk } from '../../ports
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from '../../protocols/vmm/disks/terms.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { SELDOM } from './parse-options.ts';
 
 export const NO_DISKS: DiskTerms = { copied: [], shared: [] };
 
@@ -64,7 +65,7 @@ export function readDiskTerms({
   launch,
   disks = [],
 }: Partial<Pick<GuestDescription, 'launch' | 'disks'>>): DiskTerms {
-  const { data } = termsSchema.safeParse(launch?.['disks'] ?? NO_DISKS);
+  const { data } = termsSchema.safeParse(launch?.['disks'] ?? NO_DISKS, SELDOM);
   const textOf = (all: readonly DiskDescription[]): string => JSON.stringify(all.map(toldDisk));
   if (data !== undefined && textOf(data.copied) === textOf(disks)) return data;
   throw new DwcpError(

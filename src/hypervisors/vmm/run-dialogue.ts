@@ -2,7 +2,7 @@
 import type { QemuProcess } from '../../ports/vmm/process.ts';
 import type { Dialogue } from '../../protocols/vmm/dialogue.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
-import { attempt, call, type Steps } from '../../util/steps.ts';
+import { attempt, begin, call, type Steps } from '../../util/steps.ts';
 
 type Monitor = Pick<QemuProcess, 'execute'>;
 
@@ -31,4 +31,9 @@ export function runDialogue<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Compl
 /** Wraps `runDialogue` so that a `Steps` generator can `yield*` it. */
 export function talk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
   return call((done) => runDialogue(qemu, dialogue, done));
+}
+
+/** Like `talk`, but begins at once, so that other calls can run before the result is awaited. */
+export function beginTalk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
+  return begin((done) => runDialogue(qemu, dialogue, done));
 }

@@ -45,6 +45,8 @@ export interface QemuInspector {
   /** Reads what the VM requires of a host, and reuses the parts of `known` that cannot change. */
   readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
+  /** Begins slow reads whose results `describeLaunch` will find cached. Absent in simulations. */
+  readAhead?(): void;
   describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void;
   /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;

@@ -73,17 +73,11 @@ export interface MigrationFeatures {
   readonly mayPostcopy?: boolean;
 }
 
-export const QUERY_SETTINGS: readonly QmpCommand[] = [
-  command('query-migrate-capabilities'),
-  command('query-migrate-parameters'),
-];
-
 export function* readSettings(): Dialogue<MigrationSettings> {
-  return settingsIn(yield* askAll(...QUERY_SETTINGS));
-}
-
-/** Reads the answers to `QUERY_SETTINGS`. */
-export function settingsIn(answers: readonly unknown[]): MigrationSettings {
+  const answers = yield* askAll(
+    command('query-migrate-capabilities'),
+    command('query-migrate-parameters'),
+  );
   const [capabilities, parameters] = answers as [
     readonly { capability: string; state: boolean }[],
     Record<string, Parameter>,
@@ -174,11 +168,14 @@ export function* throttleMigration(percent: number): Dialogue<void> {
  * this QEMU lacks, and one refused setting must not leave dwcp's own values in place.
  */
 export function* applySettings({ capabilities, parameters }: MigrationSettings): Dialogue<void> {
+  // QEMU answers much faster than it reads, so only the changes are sent.
+  const found = yield* readSettings();
+  const changed = filtered(parameters, (name, value) => value !== found.parameters[name]);
   const [hasCapabilities, hasParameters] = yield* offer(
-    setCapabilities(capabilities),
-    command('migrate-set-parameters', parameters),
+    setCapabilities(filtered(capabilities, (name, isOn) => isOn !== found.capabilities[name])),
+    command('migrate-set-parameters', changed),
   );
-  for (const [name, value] of hasParameters ? [] : Object.entries(parameters)) {
+  for (const [name, value] of hasParameters ? [] : Object.entries(changed)) {
     yield* offer(command('migrate-set-parameters', { [name]: value }));
   }
   if (hasCapabilities) return;

@@ -22,6 +22,7 @@ import { checkJobs, checkNames } from '../preflight.ts';
 import { checkDisks } from './disks.ts';
 
 export interface CheckedSource {
+  /** A snapshot, which repeats its answers. */
   readonly qmp: QmpAsker;
   readonly reference: GuestReference;
   readonly runDirectory: string;
@@ -46,6 +47,8 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   const [migration, drives] = await Promise.all([
     qmp.ask('query-migrate'),
     readDrives(qmp, folderOf(pid)),
+    // The snapshot keeps the answer for `checkJobs`.
+    qmp.ask('query-block-jobs'),
   ]);
   checkMigratable(name, migrationInfo(migration));
   checkContainer(name, pid, runDirectory);

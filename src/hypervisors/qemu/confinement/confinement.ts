@@ -12,6 +12,7 @@ import {
   idsOf,
   nameOf,
 } from '../../vmm/host/account.ts';
+import { SELDOM } from '../../vmm/parse-options.ts';
 
 export interface Confinement {
   /** Null for root, and if the source is of a release that does not tell. */
@@ -75,7 +76,7 @@ export async function confinementIn(vm: string, args: readonly string[]): Promis
 
 /** Validates a peer's description. A malformed one is refused, because ignoring it would mean root. */
 export function asConfinement(value: unknown): Confinement {
-  const checked = schema.safeParse(value ?? UNCONFINED);
+  const checked = schema.safeParse(value ?? UNCONFINED, SELDOM);
   if (checked.success) return checked.data;
   throw new DwcpError('ERR_DWCP_PROTOCOL', "the source's description of QEMU's user is malformed", {
     hint: 'Check that both hosts run a release of dwcp.',

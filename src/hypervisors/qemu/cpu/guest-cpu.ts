@@ -3,6 +3,7 @@
  * with only a warning, and `host` and `max` differ from host to host.
  */
 import { z } from 'zod';
+import { SELDOM } from '../../vmm/parse-options.ts';
 import type { QmpAsker } from '../../vmm/qmp.ts';
 
 export interface GuestCpu {
@@ -43,7 +44,7 @@ const schema: z.ZodType<GuestCpu> = z.object({
 
 /** Validates a peer's CPU. Null when it is malformed, or when the peer is of an earlier release and sends none. */
 export function asGuestCpu(value: unknown): GuestCpu | null {
-  return schema.safeParse(value).data ?? null;
+  return schema.safeParse(value, SELDOM).data ?? null;
 }
 
 /**

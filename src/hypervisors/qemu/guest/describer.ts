@@ -60,7 +60,9 @@ export class Describer {
         for (const waiting of this.#awaitingProbe.splice(0)) waiting(outcome);
       });
     });
-    this.#found ??= { ...NO_OBSTACLE, obstacle };
+    if (this.#found !== null) return;
+    this.#found = { ...NO_OBSTACLE, obstacle };
+    this.#parts.inspector.readAhead?.();
   }
 
   *describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {

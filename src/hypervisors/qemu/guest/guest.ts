@@ -28,6 +28,7 @@ import {
 import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { openImages } from '../../../protocols/vmm/open-images.ts';
+import type { MigrationSettings } from '../../../protocols/vmm/settings.ts';
 import { checkRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
@@ -35,7 +36,7 @@ import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/step
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuHandover } from '../../vmm/handover/handover.ts';
 import { MachineRunner } from '../../vmm/machine-runner.ts';
-import { talk } from '../../vmm/run-dialogue.ts';
+import { beginTalk, talk } from '../../vmm/run-dialogue.ts';
 import { openOutgoing } from '../source/open.ts';
 import { Describer } from './describer.ts';
 import type { QemuGuestParts } from './parts.ts';
@@ -49,13 +50,16 @@ export class QemuGuest implements Guest {
   readonly settings: Restorer;
   readonly handover: QemuHandover;
   needs: GuestNeeds = { cpu: null, blocker: null };
-  isUnchanged = false;
   readonly #parts: QemuGuestParts;
   readonly #describer: Describer;
   readonly #shutdown: ShutdownWatch;
   readonly #runState: RunState;
   readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
   readonly #reclaims: Completion<void>[] = [];
+  /** Counts what may have changed the VM: QEMU's events, and this agent's own operations. */
+  #changes = 0;
+  /** The count at the start of the last `state`, if its answer stays valid until a change. */
+  #changesSeen: number | null = null;
   #onExit: (error: DwcpError | null) => void = () => {};
   #exit: { readonly error: DwcpError | null } | null = null;
 
@@ -74,9 +78,11 @@ export class QemuGuest implements Guest {
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
     this.#runner.listen();
-    process.onEvent(() => {
-      this.isUnchanged = false;
-    });
+    process.onEvent(() => this.#noteChange());
+  }
+
+  get isUnchanged(): boolean {
+    return this.#changesSeen === this.#changes;
   }
 
   get memory(): MemoryPath | null {
@@ -110,11 +116,12 @@ export class QemuGuest implements Guest {
   }
 
   state(done: Completion<GuestState>): void {
-    // Set before asking, so that an event that overtakes the answer is not forgotten.
-    this.isUnchanged = true;
+    // Read before asking, so that an event that overtakes the answer is not forgotten.
+    const changes = this.#changes;
     runSteps(this.#parts.clock, this.#state(), (state) => {
-      if (!state.ok || state.value === 'fenced' || this.settings.isMigrating)
-        this.isUnchanged = false;
+      // No event tells that a process was frozen or thawed.
+      const isLasting = state.ok && state.value !== 'fenced';
+      this.#changesSeen = isLasting && this.memory !== null ? changes : null;
       done(state);
     });
   }
@@ -214,7 +221,8 @@ export class QemuGuest implements Guest {
     const exit = process.exitError();
     if (exit !== null) throw exit;
     if (process.isFrozen()) return 'fenced';
-    yield* this.#describer.probeOnce();
+    // A VM that has just arrived needs the processors, and the probe stops it for a moment.
+    if (!this.settings.isRestoring) yield* this.#describer.probeOnce();
     // Skip these extra QMP queries during a migration, where they could add to the downtime.
     if (!this.settings.isMigrating) yield* call<void>((done) => this.lookAtNeeds(done));
     const { running } = yield* talk(process, ask<{ readonly running: unknown }>('query-status'));
@@ -234,8 +242,9 @@ export class QemuGuest implements Guest {
     const { inspector, disks } = this.#parts;
     const { allowPostcopy, launchJson, isRepeat } = options;
     const isDirect = allowPostcopy !== true && this.#offersDirect(launchJson);
+    const runState = beginTalk(this.process, checkRunState(this.reference.name));
     yield* call<void>((done) => inspector.checkSource(options, isDirect, done));
-    yield* talk(this.process, checkRunState(this.reference.name));
+    yield* runState;
     if (isRepeat)
       yield* call<void>((done) => inspector.checkUnchanged(JSON.parse(launchJson ?? '{}'), done));
     else if (options.disks?.length)
@@ -305,8 +314,8 @@ export class QemuGuest implements Guest {
       kill: (done: Completion<void>) => this.kill(done),
     };
     try {
-      yield* call<void>((done) => this.settings.begin(null, done));
-      return yield* openOutgoing(vm, this.#describer.found, options);
+      const settings = yield* call<MigrationSettings>((done) => this.settings.begin(null, done));
+      return yield* openOutgoing(vm, { ...this.#describer.found, settings }, options);
     } catch (error) {
       // The migration failed to start, but the VM's run directory may still record it as migrating.
       // The next poll of the VM's state corrects that record.
@@ -334,7 +343,7 @@ export class QemuGuest implements Guest {
       noteMore();
     });
     this.#runner.send({ type: 'noted', isDone: noted.ok });
-    this.isUnchanged = false;
+    this.#noteChange();
     if (!noted.ok) throw noted.error;
   }
 
@@ -355,13 +364,17 @@ export class QemuGuest implements Guest {
     }
   }
 
+  #noteChange(): void {
+    this.#changes += 1;
+  }
+
   #restoreSoon(): void {
     if (this.settings.isDue) this.#run(this.settings.restore(), () => {});
   }
 
   #run<T>(steps: Steps<T>, done: Completion<T>): void {
     runSteps(this.#parts.clock, steps, (outcome) => {
-      this.isUnchanged = false;
+      this.#noteChange();
       done(outcome);
     });
   }

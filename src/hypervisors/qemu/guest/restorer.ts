@@ -52,6 +52,10 @@ export class Restorer {
     return this.#phases.is('due');
   }
 
+  get isRestoring(): boolean {
+    return this.isDue && this.#turns.length > 0;
+  }
+
   /**
    * Reads the migration settings that the operator configured in QEMU, even while a migration has
    * replaced them with dwcp's own.
@@ -62,9 +66,10 @@ export class Restorer {
 
   /**
    * Saves QEMU's migration settings; call it before changing any. On a destination, `source` holds
-   * the source QEMU's original settings, which are restored here after the migration.
+   * the source QEMU's original settings, which are restored here after the migration. Completes
+   * with the settings that QEMU has now.
    */
-  begin(source: MigrationSettings | null, done: Completion<void>): void {
+  begin(source: MigrationSettings | null, done: Completion<MigrationSettings>): void {
     this.#phases.enter('migrating');
     this.#inTurn(this.#save(source), done);
   }
@@ -95,10 +100,11 @@ export class Restorer {
     return originalSettings(yield* talk(process, readSettings()), files.savedSettings());
   }
 
-  *#save(source: MigrationSettings | null): Steps<void> {
+  *#save(source: MigrationSettings | null): Steps<MigrationSettings> {
     const { process, files } = this.#parts;
     const found = yield* talk(process, readSettings());
     files.saveSettings(settingsToSave(found, files.savedSettings(), source));
+    return found;
   }
 
   *#restore(): Steps<void> {

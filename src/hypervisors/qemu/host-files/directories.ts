@@ -20,6 +20,7 @@ import { ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.t
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { Account } from '../../vmm/host/account.ts';
+import { SELDOM } from '../../vmm/parse-options.ts';
 
 export interface Permissions {
   readonly uid: number;
@@ -60,7 +61,7 @@ export function permissionsOf(paths: readonly string[]): SourcePermissions {
 
 /** Validates a peer's description. A malformed one counts as none. */
 export function asPermissions(value: unknown): SourcePermissions {
-  return schema.safeParse(value).data ?? {};
+  return schema.safeParse(value, SELDOM).data ?? {};
 }
 
 /** Whether `path` lies below an allowed directory, after all symbolic links are followed. */

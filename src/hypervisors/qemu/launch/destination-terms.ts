@@ -5,6 +5,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../../vmm/definition.ts';
 import { NAMED_FILES } from '../../vmm/disks/contents/named-files.ts';
+import { SELDOM } from '../../vmm/parse-options.ts';
 import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
 import { asConfinement, type Confinement } from '../confinement/confinement.ts';
 import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
@@ -80,7 +81,7 @@ export function readDestinationTerms(launch: Readonly<Record<string, unknown>>):
     cpu: asGuestCpu(launch['cpu']),
     ramBlocks: asRamBlocks(launch['ramBlocks']),
     tpm: asTpmTerms(launch['tpm']),
-    settings: settingsSchema.safeParse(launch['settings']).data ?? null,
+    settings: settingsSchema.safeParse(launch['settings'], SELDOM).data ?? null,
   };
 }
 

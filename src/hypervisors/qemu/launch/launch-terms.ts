@@ -10,7 +10,6 @@ import { folderOf } from '../../vmm/find-process.ts';
 import { placed, readDefinition } from '../../vmm/inventory.ts';
 import type { QmpAsker } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
-import { withConfigFiles } from '../config-files.ts';
 import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
 import { withCurrentDisplays } from '../consoles/listening.ts';
 import { passwordWarnings } from '../consoles/passwords.ts';
@@ -19,11 +18,9 @@ import { permissionsOf } from '../host-files/directories.ts';
 import { pidFileOf } from '../host-files/pid-file.ts';
 import { portableArguments } from '../launch-arguments.ts';
 import { monitorPaths } from '../monitors.ts';
-import type { Attachment } from '../network/attachment.ts';
-import { readAttachments } from '../network/read-attachments.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
-import { readNetworks, tapsInOrder } from './networks.ts';
+import type { Network } from './networks.ts';
 
 /**
  * The VM's configuration as sent to the destination. The caller adds the CPU, the taps and the
@@ -35,17 +32,22 @@ export interface LaunchTerms extends Readonly<Record<string, unknown>> {
   readonly sharedDisks: readonly string[];
 }
 
+/** The VM's record, with its configuration files expanded into `args`. */
+export interface LaunchSource extends QemuRecord {
+  readonly networks: Promise<readonly Network[]>;
+}
+
 export async function describeLaunch(
   qmp: QmpAsker,
   pid: number,
-  { args: recorded, sharedDisks, monitors = [], pidFile: placedPidFile }: QemuRecord,
+  source: LaunchSource,
   remarks: RemarkList,
 ): Promise<LaunchTerms> {
   const folder = folderOf(pid);
-  const argv = withConfigFiles(recorded, folder);
+  const { args: argv, sharedDisks, monitors = [], pidFile: placedPidFile } = source;
   const [vm, networks, ramBlocks] = await Promise.all([
     readDefinition(qmp, folder),
-    readNetworks(qmp),
+    source.networks,
     readRamBlocks(qmp),
   ]);
   const args = await destinationArguments({ qmp, vm, args: argv, folder, networks, pid, remarks });
@@ -67,13 +69,4 @@ export async function describeLaunch(
     ramBlocks,
     awaitsStart: true,
   };
-}
-
-export async function describeTaps(
-  qmp: QmpAsker,
-  pid: number,
-  { args }: QemuRecord,
-): Promise<readonly Attachment[]> {
-  const argv = withConfigFiles(args, folderOf(pid));
-  return readAttachments(tapsInOrder(await readNetworks(qmp), argv), pid);
 }

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
 import type { VlanRange } from '../../vmm/host/iproute.ts';
+import { SELDOM } from '../../vmm/parse-options.ts';
 
 /** Where a setting is null, the host that creates the tap keeps its own default. */
 export interface Attachment {
@@ -171,7 +172,7 @@ export function attachmentsIn(
   const checked = z
     .array(schema)
     .max(TAPS_MAX)
-    .safeParse(attachments ?? taps);
+    .safeParse(attachments ?? taps, SELDOM);
   if (checked.success) return checked.data;
   const where = checked.error.issues[0]?.path.join('.');
   const what = `the destination does not accept the description of the VM's taps, at ${where}`;

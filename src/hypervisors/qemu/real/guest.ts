@@ -9,7 +9,7 @@ import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
 import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
 import { DEFAULT_QEMU } from '../../vmm/launch.ts';
 import { PAGE_BYTES } from '../../vmm/memory.ts';
-import type { Qmp } from '../../vmm/qmp.ts';
+import type { Qmp, QmpAsker } from '../../vmm/qmp.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { isShutOut } from '../confinement/confinement.ts';
 import { readConsoles } from '../consoles/listening.ts';
@@ -101,7 +101,7 @@ export class RealQemuGuest extends QemuGuest {
     return this.#process.qmp();
   }
 
-  cpu(): Promise<GuestCpu | null> {
-    return this.#inspector.cpu();
+  cpu(qmp?: QmpAsker): Promise<GuestCpu | null> {
+    return this.#inspector.cpu(qmp);
   }
 }

@@ -25,7 +25,7 @@ import { directObstacle } from '../../vmm/direct/obstacle.ts';
 import { findRam, sizeOfAll } from '../../vmm/direct/ram-files.ts';
 import { NO_DISKS, toldDisk } from '../../vmm/disk-terms.ts';
 import { cautioned, findLost, type LostFiles } from '../../vmm/disks/contents/lost-files.ts';
-import { describeFiles } from '../../vmm/disks/contents/named-files.ts';
+import { describeFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../vmm/disks/images/files.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
@@ -33,14 +33,17 @@ import { drivesIn, placed, readDevices, readDrives } from '../../vmm/inventory.t
 import type { QmpAsker } from '../../vmm/qmp.ts';
 import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
 import { checkSource } from '../checks/source.ts';
+import { withConfigFiles } from '../config-files.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
 import { cpuNeeds } from '../cpu/host-cpu.ts';
 import { checkReopening } from '../disks/confined-images.ts';
 import { refuseShareable } from '../disks/shareable.ts';
-import { describeLaunch, describeTaps, type LaunchTerms } from '../launch/launch-terms.ts';
+import { describeLaunch, type LaunchSource, type LaunchTerms } from '../launch/launch-terms.ts';
+import { readNetworks, tapsInOrder } from '../launch/networks.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
 import { tapLinkOf } from '../network/attachment.ts';
 import { glanceAtTaps } from '../network/changes.ts';
+import { readAttachments } from '../network/read-attachments.ts';
 import { remarkOnTaps } from '../network/source-remarks.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
@@ -58,6 +61,7 @@ export class RealInspector implements QemuInspector {
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
   #cpu: GuestCpu | null = null;
+  #snapshot: Promise<QmpAsker> | null = null;
 
   constructor(process: RealQemuProcess, record: QemuRecord, directUnderKvm: boolean) {
     this.#process = process;
@@ -67,8 +71,8 @@ export class RealInspector implements QemuInspector {
   }
 
   /** Cached, because a process's CPU never changes. Null for a guest that is not x86. */
-  async cpu(): Promise<GuestCpu | null> {
-    this.#cpu ??= await readGuestCpu(await this.#process.qmp());
+  async cpu(qmp?: QmpAsker): Promise<GuestCpu | null> {
+    this.#cpu ??= await readGuestCpu(qmp ?? (await this.#process.qmp()));
     return this.#cpu;
   }
 
@@ -83,22 +87,32 @@ export class RealInspector implements QemuInspector {
 
   probeRam(done: Completion<RamProbe>): void {
     complete(async () => {
-      const qmp = await this.#process.qmp();
+      const qmp = await this.#sharedSnapshot();
       const ram = await findRam(qmp, this.#pid);
       const obstacle = await directObstacle(qmp, this.#pid, ram, this.#directUnderKvm);
       return { obstacle, sharedBytes: 'files' in ram ? sizeOfAll(ram.files) : 0 };
     }, done);
   }
 
+  readAhead(): void {
+    const { args } = this.#record;
+    complete(
+      () => hashBootFiles({ args, folder: folderOf(this.#pid) }),
+      () => {},
+    );
+  }
+
   describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
     this.#examine(async () => {
-      const qmp = snapshotOf(await this.#process.qmp());
+      const qmp = await this.#sharedSnapshot();
       const remarks = new RemarkList();
       const record = this.#recordNow();
+      const args = withConfigFiles(record.args, folderOf(this.#pid));
+      const networks = readNetworks(qmp);
       // The first waits mostly for QEMU and for files, and the second for other programs.
       const [{ launch, disks }, attachments] = await Promise.all([
-        this.#describe(qmp, record, wishes, remarks),
-        describeTaps(qmp, this.#pid, record),
+        this.#describe(qmp, { ...record, args, networks }, wishes, remarks),
+        networks.then((found) => readAttachments(tapsInOrder(found, args), this.#pid)),
       ]);
       remarkOnTaps(attachments, remarks);
       const taps = attachments.map(tapLinkOf);
@@ -108,24 +122,24 @@ export class RealInspector implements QemuInspector {
 
   async #describe(
     qmp: QmpAsker,
-    record: QemuRecord,
+    source: LaunchSource,
     wishes: MigrationRequestOptions,
     remarks: RemarkList,
   ): Promise<DescribedLaunch> {
     const { reference, runDirectory } = this.#process;
     const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
     const [launch, cpu] = await Promise.all([
-      describeLaunch(qmp, this.#pid, record, remarks),
+      describeLaunch(qmp, this.#pid, source, remarks),
       this.cpu(),
     ]);
     const lost = findLost(launch.vm.drives, this.#pid, folderOf(this.#pid));
     const disks = await this.#findDisks(launch, lost, wishes);
     const { vm, sharedDisks } = launch;
     await refuseShareable(qmp, vm.drives, disks.copied);
-    const source = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
+    const parts = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
     const [runTime, files] = await Promise.all([
       describeRunTime(runningVm(qmp, this.#pid, remarks), launch, disks.copied),
-      describeFiles({ ...source, folder: folderOf(this.#pid) }, remarks),
+      describeFiles({ ...parts, folder: folderOf(this.#pid) }, remarks),
     ]);
     // Only an older destination reads this. It stalls on hanging storage, so it is no default.
     const namesByKeptDisks = wishes.disks === 'auto';
@@ -185,6 +199,17 @@ export class RealInspector implements QemuInspector {
     const tpm = readTpmRecord(this.#process.runDirectory, this.#pid);
     const tpmDirectory = stateOf(tpm)?.directory ?? null;
     return { resolve, sharedFiles, tpmDirectory };
+  }
+
+  /** Inspections that begin together ask each question once. */
+  #sharedSnapshot(): Promise<QmpAsker> {
+    this.#snapshot ??= this.#process
+      .qmp()
+      .finally(() => {
+        this.#snapshot = null;
+      })
+      .then(snapshotOf);
+    return this.#snapshot;
   }
 
   #examine<T>(work: () => Promise<T>, done: Completion<T>): void {

@@ -4,6 +4,7 @@ import { z } from 'zod';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readDevices } from '../../vmm/inventory.ts';
+import { SELDOM } from '../../vmm/parse-options.ts';
 import type { QmpAsker } from '../../vmm/qmp.ts';
 import { readBlocks, readNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
@@ -30,7 +31,7 @@ export type ToldSettings = readonly {
 /** Null if the source runs an older release, which sends none. Throws if they are malformed. */
 export function asToldSettings(value: unknown): ToldSettings | null {
   if (value === undefined) return null;
-  const checked = schema.safeParse(value);
+  const checked = schema.safeParse(value, SELDOM);
   if (checked.success) return checked.data;
   throw new DwcpError('ERR_DWCP_PROTOCOL', "the source sent the VM's settings in an unknown form", {
     hint: 'Check that both hosts run compatible releases of dwcp.',
@@ -76,8 +77,9 @@ export async function adoptSettings(
   qmp: QmpAsker,
   told: ToldSettings,
   remarks: RemarkList,
+  before: QmpAsker,
 ): Promise<void> {
-  let differences = differencesBetween(told, await readSettings(qmp));
+  let differences = differencesBetween(told, await readSettings(before));
   // Unset all first, because two devices cannot have the same boot index even for a moment.
   const commands = [
     ...differences.flatMap(({ own }) =>

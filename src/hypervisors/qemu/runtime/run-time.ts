@@ -56,13 +56,17 @@ export async function describeRunTime(
   return { watched, runTime, bitmaps };
 }
 
-/** Gives a destination QEMU what `describeRunTime` found. Throws if it cannot take it. */
+/**
+ * Gives a destination QEMU what `describeRunTime` found. Throws if it cannot take it. `before` may
+ * be a snapshot, and is asked only for the state before any change.
+ */
 export async function adoptRunTime(
   qmp: QmpAsker,
   launch: Launch,
   remarks: RemarkList,
+  before: QmpAsker = qmp,
 ): Promise<void> {
   const told = asToldSettings(launch['runTime']);
-  if (told !== null) await adoptSettings(qmp, told, remarks);
+  if (told !== null) await adoptSettings(qmp, told, remarks, before);
   await checkBitmapDisks(qmp, bitmapsIn(launch));
 }

@@ -23,15 +23,15 @@ import {
 } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart } from '../../../protocols/vmm/source/nesting.ts';
 import {
+  checkNoMigration,
   prepareDirect,
   prepareStream,
-  surveySource,
 } from '../../../protocols/vmm/source/prepare.ts';
 import { causeWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
 import { isLive, refusalOfRunState, statusOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { call, runSteps, type Steps } from '../../../util/steps.ts';
-import { talk } from '../../vmm/run-dialogue.ts';
+import { begin, call, runSteps, type Steps } from '../../../util/steps.ts';
+import { beginTalk, talk } from '../../vmm/run-dialogue.ts';
 import { connectQemu, linkState } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceParts, SourceVm } from './runner.ts';
@@ -43,8 +43,13 @@ import { StreamOutgoing } from './stream.ts';
  */
 export type FoundDataPath = Pick<DataPathFacts, 'obstacle' | 'isFlagOn'>;
 
-interface Opening extends Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'stopNaming'> {
+/** What is known of the VM when its migration opens. */
+export interface FoundSource extends FoundDataPath {
   /** QEMU's migration settings before this migration changes them. */
+  readonly settings: MigrationSettings;
+}
+
+interface Opening extends Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'stopNaming'> {
   readonly settings: MigrationSettings;
   /** QEMU can be asked to leave the time of the switchover to dwcp. */
   readonly canWait: boolean;
@@ -52,7 +57,7 @@ interface Opening extends Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'sto
 
 export function* openOutgoing(
   vm: SourceVm,
-  found: FoundDataPath,
+  found: FoundSource,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
   const memory = openMemory(vm, found, options);
@@ -75,15 +80,16 @@ function bitmapsOf({ launch, honoured = [] }: OutgoingOptions): readonly Carried
 
 function* openMemory(
   vm: SourceVm,
-  found: FoundDataPath,
+  { settings, ...found }: FoundSource,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
   const { mayPostcopy = false } = options;
   const { name, machine } = vm.description;
   const offer = readEndpoint(options.endpoint).memory;
+  const noMigration = beginTalk(vm.process, checkNoMigration(name));
   const stopNaming = yield* call<() => void>((done) => vm.memory.shareKeptDisks(options, done));
   try {
-    const settings = yield* talk(vm.process, surveySource(name));
+    yield* noMigration;
     const capabilities = Object.keys(settings.capabilities);
     const args = vm.inspector.commandLine();
     const { dedicated = null } = options.link;
@@ -154,12 +160,31 @@ function requireComparable({ blocks = [] }: MemoryDigests, { route, memory }: Da
 
 function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
   const { process, memory, description } = opening.vm;
-  const mayNest = yield* talk(process, checkNestingAtStart(description.name));
-  yield* talk(process, prepareDirect(opening.settings, opening.hasDisks));
-  yield* talk(process, carryBitmaps(bitmapsOf(opening.options), true));
-  const parts = yield* takeControl(opening, false);
-  const ram = yield* call<TrackedRam>((done) => memory.trackRam(done));
-  return new DirectOutgoing({ ...parts, mayNest }, ram, isPeerEmpty);
+  // No page is tracked before the first round, so the tracker can be set up meanwhile.
+  const tracking = begin<TrackedRam>((done) => memory.trackRam(done));
+  let parts: SourceParts & { readonly mayNest: boolean };
+  try {
+    const nesting = beginTalk(process, checkNestingAtStart(description.name));
+    yield* talk(process, prepareDirect(opening.settings, opening.hasDisks));
+    const mayNest = yield* nesting;
+    yield* talk(process, carryBitmaps(bitmapsOf(opening.options), true));
+    parts = { ...(yield* takeControl(opening, false)), mayNest };
+  } catch (error) {
+    yield* closeUnused(tracking);
+    throw error;
+  }
+  return new DirectOutgoing(parts, yield* tracking, isPeerEmpty);
+}
+
+function* closeUnused(tracking: Steps<TrackedRam>): Steps<void> {
+  try {
+    const { tracker, region } = yield* tracking;
+    tracker.close();
+    region.close();
+  } catch (error) {
+    // The caller has an earlier error to report.
+    if (!(error instanceof DwcpError)) throw error;
+  }
 }
 
 /**

@@ -32,7 +32,7 @@ import type { RealQemuGuest } from '../real/guest.ts';
 import { adoptRunTime } from '../runtime/run-time.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
 import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
-import { killAll, manage } from './managed.ts';
+import { killAll, type ManagedQemu, manage } from './managed.ts';
 import { filesAtCutover } from './needed-files.ts';
 
 export interface QemuHost {
@@ -78,33 +78,36 @@ export class DestinationQemu {
   }
 
   /** Rejects with `ERR_DWCP_INCOMPATIBLE` when the started QEMU differs from the source's VM. */
-  async start(): Promise<RealQemuGuest> {
+  async start(): Promise<ManagedQemu> {
     const { dataDir, description, terms, runDirectory } = this.#parts;
     const { name } = description;
-    const guest = await this.#launch();
+    const managed = await this.#launch();
+    const { guest, snapshot } = managed;
     const { pid } = guest.reference;
-    const qmp = await guest.qmp();
     refuseStaleDestination(dataDir, pid);
-    await warnOfOtherFirmware(description.launch, this.#parts.remarks);
-    if (terms.vm === null) checkMachine(description, guest.description);
+    const [found, blocks, cpu] = await Promise.all([
+      terms.vm === null ? null : readDefinition(snapshot, folderOf(pid)),
+      readRamBlocks(snapshot),
+      guest.cpu(),
+      warnOfOtherFirmware(description.launch, this.#parts.remarks),
+    ]);
+    if (terms.vm === null || found === null) checkMachine(description, guest.description);
     else {
-      const found = await readDefinition(qmp, folderOf(pid));
       checkDefinition(name, terms.vm, found);
       this.#drives = found.drives;
     }
-    const [blocks, cpu] = await Promise.all([readRamBlocks(qmp), guest.cpu()]);
     if (terms.cpu !== null && cpu !== null) refuseLesserCpu(name, terms.cpu, cpu);
     checkRamBlocks(name, terms.ramBlocks, blocks);
-    await adoptRunTime(qmp, description.launch, this.#parts.remarks);
-    if (terms.cpu === null || cpu === null) return guest;
+    await adoptRunTime(await guest.qmp(), description.launch, this.#parts.remarks, snapshot);
+    if (terms.cpu === null || cpu === null) return managed;
     if (this.#masks.length > 0) {
       refuseOtherCpu(name, terms.cpu, cpu);
-      return guest;
+      return managed;
     }
     // Only a running QEMU shows which CPU features the guest would get on this host. If some must
     // be hidden to match the source, restart QEMU with arguments that hide them.
     this.#masks = maskingArguments(terms.args, terms.cpu, cpu);
-    if (this.#masks.length === 0) return guest;
+    if (this.#masks.length === 0) return managed;
     guest.detach();
     await killAll(runDirectory);
     return this.start();
@@ -153,7 +156,7 @@ export class DestinationQemu {
     });
   }
 
-  async #launch(): Promise<RealQemuGuest> {
+  async #launch(): Promise<ManagedQemu> {
     const { qemu, directUnderKvm, runDirectory, description, terms, ram, files } = this.#parts;
     const { args, folder, monitors, sharedDisks } = terms;
     const waiting = ['-S', '-incoming', 'defer'];
@@ -186,15 +189,16 @@ export class DestinationQemu {
     );
     if (!this.#parts.isTrial) handOverMonitors(terms, runDirectory);
     const declared = { name: description.name, sharedDisks, runDirectory, args, monitors };
-    const guest = await manage({
+    const managed = await manage({
       ...declared,
       pidFile: files.pidFile,
       directUnderKvm,
       qemu,
       ...started,
     });
-    guest.process.notePauseCause('stopped');
-    networks.arriveWith(guest.process);
-    return guest;
+    const { process } = managed.guest;
+    process.notePauseCause('stopped');
+    networks.arriveWith(process);
+    return managed;
   }
 }

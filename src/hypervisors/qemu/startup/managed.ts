@@ -11,6 +11,8 @@ import { identifyProcess, kill, type ProcessIdentity } from '../../process-fence
 import { longPath } from '../../short-path.ts';
 import { processesWith } from '../../vmm/find-process.ts';
 import { endedBy, openQmp, qmpArgument } from '../../vmm/launch.ts';
+import type { QmpAsker } from '../../vmm/qmp.ts';
+import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
 import { RealQemuGuest } from '../real/guest.ts';
@@ -30,14 +32,21 @@ export interface Managed {
   readonly directUnderKvm: boolean;
 }
 
+export interface ManagedQemu {
+  readonly guest: RealQemuGuest;
+  /** Repeats QEMU's first answers, for a caller that inspects it further before anything changes. */
+  readonly snapshot: QmpAsker;
+}
+
 /** Connects to QEMU and writes the VM's record, because a restarted agent cannot query a frozen QEMU. */
-export async function manage(managed: Managed): Promise<RealQemuGuest> {
+export async function manage(managed: Managed): Promise<ManagedQemu> {
   const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = managed;
   const listener = { onEvent: () => {}, onClose: () => {} };
   const qmp = await openQmp({ path: qmpPath, ...listener }).catch(async (error: unknown) => {
     throw (await endedBy(process, runDirectory)) ?? error;
   });
-  const { memoryBytes, machine } = await describeMachine(qmp).catch((error: unknown) => {
+  const snapshot = snapshotOf(qmp);
+  const { memoryBytes, machine } = await describeMachine(snapshot).catch((error: unknown) => {
     qmp.close();
     throw error;
   });
@@ -60,8 +69,9 @@ export async function manage(managed: Managed): Promise<RealQemuGuest> {
   const guest = new RealQemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
   // Read the VM's required CPU features now, because a placement plan may need them before the VM's
   // state is first polled.
+  await guest.cpu(snapshot).catch(() => null);
   await promised<void>((done) => guest.lookAtNeeds(done));
-  return guest;
+  return { guest, snapshot };
 }
 
 /** The QMP socket of the QEMU that was started for this run directory, if that QEMU is alive. */

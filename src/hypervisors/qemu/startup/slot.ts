@@ -91,12 +91,11 @@ export class RealSlot implements DestinationSlot {
       // Reserve the VM's memory while QEMU starts. Once the process exists, the host's free memory
       // calculation counts it, and the reservation is released.
       const release = reserveMemory(smallPagesBytes(ramParts(terms.args, null)));
-      const guest = await this.#destination.start().finally(release);
+      const { guest, snapshot } = await this.#destination.start().finally(release);
       const { pid } = guest.reference;
-      const qmp = await guest.qmp();
       const [ram] = await Promise.all([
-        findRam(qmp, pid),
-        promised<void>((saved) => guest.settings.begin(terms.settings, saved)),
+        findRam(snapshot, pid),
+        promised<unknown>((saved) => guest.settings.begin(terms.settings, saved)),
       ]);
       const files = 'files' in ram ? ram.files : [];
       if (this.#isMapped && this.#current === null)

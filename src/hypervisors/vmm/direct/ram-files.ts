@@ -14,8 +14,9 @@ import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
+import { childrenOf } from '../inventory.ts';
 import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
-import type { Qmp } from '../qmp.ts';
+import type { QmpAsker } from '../qmp.ts';
 import { HUGETLBFS } from '../ram-arguments.ts';
 
 export interface RamFile extends MappedFile {
@@ -30,12 +31,13 @@ export type FoundRam =
   /** The files are sorted by id, so that source and destination agree on the order. */
   { readonly files: readonly RamFile[] } | { readonly reason: string };
 
+const FILE_BACKEND = 'memory-backend-file';
+
+/** An entry of `query-memdev`. QEMU before 6.1 omits `share`. */
 interface Backend {
-  readonly id: string;
-  readonly type: string;
-  readonly isShared: boolean;
-  readonly path: string;
-  readonly sizeBytes: number;
+  readonly id?: string;
+  readonly size: number;
+  readonly share?: boolean;
 }
 
 /**
@@ -43,19 +45,30 @@ interface Backend {
  * `memory-backend-file` with `share=on` qualifies, because some QEMU releases send other backends
  * in the migration stream even when they are shared.
  */
-export async function findRam(qmp: Qmp, pid: number): Promise<FoundRam> {
-  const [listed, addresses] = await Promise.all([
-    qmp.ask<readonly { readonly id?: string }[]>('query-memdev'),
+export async function findRam(qmp: QmpAsker, pid: number): Promise<FoundRam> {
+  const [backends, objects, addresses] = await Promise.all([
+    qmp.ask<readonly Backend[]>('query-memdev'),
+    childrenOf(qmp, '/objects'),
     blockAddresses(qmp),
   ]);
-  // A backend that QEMU cannot describe counts as not shared.
-  const backends = listed.map(({ id = '' }) => readBackend(qmp, id).catch(() => null));
-  const mapped = sharedFiles(pid);
   const files: RamFile[] = [];
-  for (const [index, { id = '' }] of listed.entries()) {
-    const backend = (await backends[index]) ?? null;
-    const file = backend === null ? null : fileOf(backend, pid, mapped, addresses.get(id));
-    if (file === null) return { reason: `its RAM "${id}" is not in a shared file` };
+  let mapped: readonly MappedFile[] | undefined;
+  for (const { id = '', size: sizeBytes, share } of backends) {
+    const path = `/objects/${id}`;
+    // A backend that QEMU cannot describe counts as not shared.
+    const get = <T>(property: string): Promise<T | null> =>
+      qmp.ask<T>('qom-get', { path, property }).catch(() => null);
+    const notShared = { reason: `its RAM "${id}" is not in a shared file` };
+    const isFile = objects.some((each) => each.path === path && each.type === FILE_BACKEND);
+    if (!isFile || !(share ?? (await get<boolean>('share')))) return notShared;
+    mapped ??= sharedFiles(pid);
+    const address = addresses.get(id);
+    // The address is best, because the path may be a directory or name another file by now.
+    const file =
+      address === undefined
+        ? fileByPath(await get<string>('mem-path'), sizeBytes, pid, mapped)
+        : mapped.find((each) => each.address === address && each.sizeBytes === sizeBytes);
+    if (file === undefined) return notShared;
     files.push({ ...file, id });
   }
   if (files.length === 0) return { reason: 'its RAM is not in a shared file' };
@@ -70,20 +83,8 @@ export function sizeOfAll(files: readonly Pick<RamPath, 'sizeBytes'>[]): number 
   return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }
 
-async function readBackend(qmp: Qmp, id: string): Promise<Backend | null> {
-  const path = `/objects/${id}`;
-  const get = <T>(property: string): Promise<T> => qmp.ask<T>('qom-get', { path, property });
-  const [type, isShared, file, sizeBytes] = await Promise.all([
-    get<string>('type'),
-    get<boolean>('share'),
-    get<string>('mem-path'),
-    get<number>('size'),
-  ]);
-  return type === 'memory-backend-file' ? { id, type, isShared, path: file, sizeBytes } : null;
-}
-
 /** The address in QEMU of each backend's memory, by id. Empty where QEMU is too old to print addresses. */
-async function blockAddresses(qmp: Qmp): Promise<ReadonlyMap<string, bigint>> {
+async function blockAddresses(qmp: QmpAsker): Promise<ReadonlyMap<string, bigint>> {
   const command = { 'command-line': 'info ramblock' };
   const table = await qmp.ask<string>('human-monitor-command', command).catch(() => '');
   // The columns are name, page size, offset, used, total and address.
@@ -91,26 +92,19 @@ async function blockAddresses(qmp: Qmp): Promise<ReadonlyMap<string, bigint>> {
   return new Map([...rows].map(([, id = '', address = '']) => [id, BigInt(address)]));
 }
 
-/**
- * Matches a backend to a mapping by address, because its path may be a directory or name another
- * file by now. If QEMU gives no address, match by the path's inode or, for an unlinked file, by a
- * unique size.
- */
-function fileOf(
-  { isShared, path, sizeBytes }: Backend,
+/** Matches a backend to a mapping by the inode of its path or, if it is unlinked, by a unique size. */
+function fileByPath(
+  path: string | null,
+  sizeBytes: number,
   pid: number,
   mapped: readonly MappedFile[],
-  address: bigint | undefined,
-): MappedFile | null {
-  if (!isShared) return null;
-  if (address !== undefined) {
-    return mapped.find((file) => file.address === address && file.sizeBytes === sizeBytes) ?? null;
-  }
+): MappedFile | undefined {
+  if (path === null) return undefined;
   const named = identityOf(path, pid);
   const same = mapped.filter((file) => `${file.device} ${file.inode}` === named);
   const found = same.length > 0 ? same : mapped.filter((file) => file.sizeBytes === sizeBytes);
   const [file] = found;
-  return found.length === 1 && file?.sizeBytes === sizeBytes ? file : null;
+  return found.length === 1 && file?.sizeBytes === sizeBytes ? file : undefined;
 }
 
 function identityOf(path: string, pid: number): string | null {

@@ -8,8 +8,6 @@ import {
   changesFrom,
   type MigrationFeatures,
   type MigrationSettings,
-  QUERY_SETTINGS,
-  settingsIn,
   throttleMigration,
 } from '../settings.ts';
 import {
@@ -45,10 +43,8 @@ export function* checkRunState(vm: string): Dialogue<void> {
   if (refusal !== null) throw refusal;
 }
 
-export function* surveySource(vm: string): Dialogue<MigrationSettings> {
-  const [migration, ...settings] = yield* askAll(command('query-migrate'), ...QUERY_SETTINGS);
-  refuseOtherMigration(vm, migrationInfo(migration));
-  return settingsIn(settings);
+export function* checkNoMigration(vm: string): Dialogue<void> {
+  refuseOtherMigration(vm, migrationInfo(yield* ask('query-migrate')));
 }
 
 export function* prepareStream(

@@ -3,6 +3,7 @@
  * only reads: backing files, read-only media, firmware and kernels.
  */
 import { lstatSync, statSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { uptime } from 'node:os';
 import { z } from 'zod';
 import type { Content } from '../../../../ports/file-content.ts';
@@ -15,6 +16,7 @@ import { readStartTicks } from '../../../process-fence.ts';
 import { readCommandLine, Settings } from '../../command-line.ts';
 import { type DriveDefinition, idOf } from '../../definition.ts';
 import { placed } from '../../inventory.ts';
+import { SELDOM } from '../../parse-options.ts';
 import { contentSchema, readContent } from './content.ts';
 import { filesOf, isFirmware, LOST_FILES, type LostFiles } from './lost-files.ts';
 
@@ -70,7 +72,7 @@ const schema: z.ZodType<readonly NamedFile[]> = z
 
 /** Empty if the source runs an older release. */
 export function namedFilesIn(launch: Readonly<Record<string, unknown>>): readonly NamedFile[] {
-  const { data } = schema.safeParse(launch[NAMED_FILES] ?? []);
+  const { data } = schema.safeParse(launch[NAMED_FILES] ?? [], SELDOM);
   if (data !== undefined) return data;
   const what = `the source sent an invalid list of the VM's read-only files, or more than ${FILES_MAX}`;
   throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
@@ -102,6 +104,22 @@ export async function describeFiles(
   return { [NAMED_FILES]: named, [LOST_FILES]: [...lost.keys()] };
 }
 
+let hashing: Promise<unknown> = Promise.resolve();
+
+/**
+ * Hashes a VM's small boot files in the background, so that its migration need not wait for that.
+ * One file is read at a time, however many VMs an agent adopts. Errors are left to the migration.
+ */
+export async function hashBootFiles(parts: BootParts): Promise<void> {
+  for (const { file } of bootFilesIn(parts)) {
+    // `readContent` looks at the file on the event loop, so first see that its storage answers.
+    const read = async (): Promise<unknown> =>
+      (await stat(file)).isFile() && readContent(file, true);
+    hashing = hashing.then(read).catch(() => {});
+  }
+  await hashing;
+}
+
 /** An older destination compares nothing, and cannot put a filter on a copied disk. */
 function expectComparison(
   named: readonly NamedFile[],
@@ -119,6 +137,7 @@ function expectComparison(
     remarks.expect(NAMED_FILES, 'the check that its read-only files are the same there', 'warn');
 }
 
+type BootParts = Pick<NamedFileParts, 'args' | 'folder'>;
 type Use = Pick<NamedFile, 'file' | 'use' | 'user'>;
 
 function diskFiles({ drives, folder, disks }: NamedFileParts): readonly Use[] {
@@ -141,8 +160,8 @@ function diskFiles({ drives, folder, disks }: NamedFileParts): readonly Use[] {
 }
 
 /** QEMU reads these files at its start, and boots from them again whenever the guest reboots. */
-function bootFiles({ args, folder, pid }: NamedFileParts, remarks: RemarkList): readonly Use[] {
-  const uses = readCommandLine(args).flatMap(({ name, value }): readonly Use[] => {
+function bootFilesIn({ args, folder }: BootParts): readonly Use[] {
+  return readCommandLine(args).flatMap(({ name, value }): readonly Use[] => {
     const settings = Settings.read(value ?? '', name === 'fw_cfg' ? 'name' : 'type');
     const inMachine = (key: string): string | null =>
       name === 'machine' || name === 'M' ? settings.get(key) : null;
@@ -156,8 +175,13 @@ function bootFiles({ args, folder, pid }: NamedFileParts, remarks: RemarkList): 
       ...as('firmware', '-bios', name === 'bios' ? value : inMachine('firmware')),
     ];
   });
+}
+
+/** The boot files that are still as QEMU read them. */
+function bootFiles(parts: NamedFileParts, remarks: RemarkList): readonly Use[] {
+  const { pid } = parts;
   const readMs = Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * TICK_MS;
-  return uses.filter(({ file, use, user }) => {
+  return bootFilesIn(parts).filter(({ file, use, user }) => {
     const changedMs =
       identityOf(file) === null
         ? Number.POSITIVE_INFINITY
