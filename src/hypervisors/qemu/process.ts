@@ -51,6 +51,8 @@ export class RealQemuProcess implements QemuProcess {
   /** Null if QEMU can open the sockets in its run directory itself. */
   readonly #passed: PassedSockets | null;
   #qmp: Promise<Qmp> | null;
+  /** The value of `#qmp`, once a command has gone through it. */
+  #open: Qmp | null = null;
   #isDetached = false;
   #hasExited = false;
 
@@ -85,12 +87,16 @@ export class RealQemuProcess implements QemuProcess {
     return opening;
   }
 
+  /** Writes the command at once if it can, so that `cont` waits for nothing else that the caller does. */
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
-    this.qmp().then(
+    if (this.#open !== null) return this.#open.execute(command, args, done);
+    const opening = this.qmp();
+    opening.then(
       (qmp) => {
         const passed = this.#passed;
-        if (passed === null) qmp.execute(command, args, done);
-        else complete(() => passed.ask(qmp, command, args), done);
+        if (passed !== null) return complete(() => passed.ask(qmp, command, args), done);
+        if (this.#qmp === opening) this.#open = qmp;
+        qmp.execute(command, args, done);
       },
       (error: unknown) => done(failed(guestError(error))),
     );
@@ -176,6 +182,7 @@ export class RealQemuProcess implements QemuProcess {
       () => {},
     );
     this.#qmp = null;
+    this.#open = null;
   }
 
   /**
@@ -186,6 +193,7 @@ export class RealQemuProcess implements QemuProcess {
   #disconnected(): void {
     this.#passed?.close();
     this.#qmp = null;
+    this.#open = null;
     const { name, pid } = this.reference;
     fence.pollUntil(
       {

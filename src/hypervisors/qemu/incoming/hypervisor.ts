@@ -22,6 +22,12 @@ import { withImages } from '../disks/placed-images.ts';
 import { type IncomingParts, QemuIncoming } from './incoming.ts';
 import { startDestination } from './start.ts';
 
+/**
+ * The turns of the event loop until an answer has left: the migration's actor and the link's each
+ * take one, and the first timer may fire before either.
+ */
+const ANSWER_TURNS = 3;
+
 export interface QemuHypervisorParts {
   readonly launcher: QemuLauncher;
   readonly clock: Clock;
@@ -141,5 +147,10 @@ function receiveEarly(parts: Omit<IncomingParts, 'qemu'>, done: Completion<Incom
   if (!opened.ok) return parts.slot.destroy(() => done(opened));
   done(opened);
   // Starting a process blocks the agent for several milliseconds, so let the answer leave first.
-  parts.clock.setTimer(parts.clock.nowUs(), () => opened.value.start());
+  afterTurns(parts.clock, ANSWER_TURNS, () => opened.value.start());
+}
+
+function afterTurns(clock: Clock, turns: number, run: () => void): void {
+  if (turns === 0) run();
+  else clock.setTimer(clock.nowUs(), () => afterTurns(clock, turns - 1, run));
 }

@@ -3,7 +3,9 @@
  * its pending requests and the effects of the current step.
  */
 import { Phases } from '../../phases.ts';
+import { execute } from '../../vmm/machine.ts';
 import { ReturnPath } from '../../vmm/return-path.ts';
+import { ANNOUNCE } from '../../vmm/settings.ts';
 import {
   type AnyArrivalEffect,
   ARRIVAL_TRANSITIONS,
@@ -89,6 +91,14 @@ export class ArrivalState {
       { type: 'cancelTimer', tag: 'lastChance' },
       { type: 'answerResume', failure },
     );
+  }
+
+  /**
+   * Tells the switches where the running VM is. Call it before any file is written, because the VM
+   * gets no traffic until then, and a busy disk can take long.
+   */
+  announce(): void {
+    this.emit(execute('announce', 'announce-self', ANNOUNCE));
   }
 
   /** Reports a failure, as the result of the pending `load` if there is one. */

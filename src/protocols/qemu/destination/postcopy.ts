@@ -31,6 +31,7 @@ export function repeatIfCompleted(state: ArrivalState): void {
 export function runsEarly(state: ArrivalState): void {
   state.phase.enter('postcopy');
   passLoaded(state);
+  state.announce();
   state.emit({ type: 'settle' });
   if (state.isWhole && state.load === 'answered') state.close();
   else if (state.earlyFailure !== null) state.report(state.earlyFailure);

@@ -5,7 +5,6 @@
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../../vmm/machine.ts';
-import { ANNOUNCE } from '../../vmm/settings.ts';
 import { type ArrivalState, GONE } from './arrival-state.ts';
 import { earlyContAnswered, passLoaded, runsEarly } from './postcopy.ts';
 
@@ -65,18 +64,17 @@ export function sawResume(state: ArrivalState): void {
 }
 
 function runs(state: ArrivalState): void {
+  state.announce();
   state.emit({ type: 'keepDigests' });
   state.close();
   state.emit({ type: 'settle' });
 }
 
 /**
- * Called after the attempt to record in the run directory that the migration is over. Announces the
- * VM on the network, and reports the resume as successful even if the record failed, because the VM
- * runs either way.
+ * Called after the attempt to record in the run directory that the migration is over. Reports the
+ * resume as successful even if the record failed, because the VM runs either way.
  */
 export function settled(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) state.emit({ type: 'reportFailure', failure: outcome.error });
-  state.emit(execute('announce', 'announce-self', ANNOUNCE));
   state.answerResume(null);
 }
