@@ -51,7 +51,7 @@ function arrival(path: 'direct' | 'stream', ...first: ArrivalInput[]) {
 
 const resuming = () => arrival('direct', SHUT, COMPLETED, { type: 'resume' });
 const CLOSES = ['closeTransfers', 'closeRam'];
-const RUNS = ['keepDigests', ...CLOSES, 'settle'];
+const RUNS = ['announce-self', 'keepDigests', ...CLOSES, 'settle'];
 
 test('a load needs both of QEMU\'s signals and the revocation, and "loaded" is withheld', () => {
   const all: ArrivalInput[] = [SHUT, COMPLETED, { type: 'revoked', outcome: OK }];
@@ -71,10 +71,7 @@ test('RAM that the source may still write to fails the load', () => {
 test('the RESUME event completes a resume without waiting for the answer', () => {
   const give = resuming();
   assert.deepEqual(give(RESUMED), RUNS);
-  assert.deepEqual(give({ type: 'settled', outcome: OK }, cont()), [
-    'announce-self',
-    'answerResume',
-  ]);
+  assert.deepEqual(give({ type: 'settled', outcome: OK }, cont()), ['answerResume']);
 });
 
 test('a link that is lost while QEMU starts the guest does not fail the resume', () => {
@@ -86,7 +83,7 @@ test('a full disk does not fail the resume of a guest that runs, and is reported
   give(cont());
   const outcome = failed(new DwcpError('ERR_DWCP_STORAGE', 'ENOSPC'));
   const effects = give({ type: 'settled', outcome });
-  assert.deepEqual(effects, ['reportFailure', 'announce-self', 'answerResume']);
+  assert.deepEqual(effects, ['reportFailure', 'answerResume']);
 });
 
 test('a silent QEMU is asked again, and only a refusal or its exit fails the resume', () => {
@@ -160,7 +157,7 @@ test('a discard waits for a replacement that is starting, and so does the RAM', 
 test('in post-copy the VM runs first, and "loaded" then passes to the source', () => {
   const give = arrival('stream', { type: 'resume' }, { type: 'load' });
   assert.deepEqual(give({ type: 'revoked', outcome: OK }, cont()), []);
-  assert.deepEqual(give(RESUMED), ['settle']);
+  assert.deepEqual(give(RESUMED), ['announce-self', 'settle']);
   assert.deepEqual(give(COMPLETED, SHUT), [
     'sendReturn',
     'answerLoad',
@@ -181,14 +178,14 @@ const resumingEarly = () =>
 test('a post-copy that QEMU finished by pre-copy is resumed a second time', () => {
   const give = resumingEarly();
   assert.deepEqual(give(COMPLETED, SHUT), ['cont', 'sendReturn', 'answerLoad']);
-  assert.deepEqual(give(cont()), ['settle', 'closeTransfers', 'closeRam']);
+  assert.deepEqual(give(cont()), ['announce-self', 'settle', ...CLOSES]);
 });
 
 test('a post-copy stream that breaks as the VM starts does not fail the resume', () => {
   const give = resumingEarly();
   assert.deepEqual(give(LINK_LOST), ['setTimer']);
-  assert.deepEqual(give(RESUMED), ['settle', 'answerLoad failed']);
-  assert.deepEqual(give({ type: 'settled', outcome: OK }), ['announce-self', 'answerResume']);
+  assert.deepEqual(give(RESUMED), ['announce-self', 'settle', 'answerLoad failed']);
+  assert.deepEqual(give({ type: 'settled', outcome: OK }), ['answerResume']);
 });
 
 test('a QEMU that could still start the VM is killed before its resume fails', () => {
