@@ -82,3 +82,23 @@ test('an older destination gets a digest for each page, in the blocks that it kn
     assert.deepEqual(Object.keys(encodeDigests(block)), ['digests', 'runs']);
   assert.ok(blocks.every((block) => block.length === 1));
 });
+
+test('a memory that can be read only in part is not verified', () => {
+  const notes: string[] = [];
+  const world = new MigrationWorld({
+    verify: 'after',
+    pageCount: 100,
+    tamper: (effect) => {
+      if (effect.type === 'decided') notes.push(effect.reason);
+      return [effect];
+    },
+    tamperInput: (input) =>
+      input.type === 'digests'
+        ? { ...input, outcome: succeeded([{ pageCount: 99, bytes: HOLE }]) }
+        : input,
+  });
+  while (world.advance(0));
+  assert.equal(world.settledBy, 'moved');
+  assert.notEqual(world.verification?.complete, true);
+  assert.match(notes.join('\n'), /cannot be read for verification/);
+});

@@ -4,9 +4,24 @@
  */
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
 import { assert } from '../../util/assert.ts';
+import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 
 export function pagesIn(digests: Digests): number {
   return digests.reduce((sum, { pageCount }) => sum + pageCount, 0);
+}
+
+/** Fails a read of digests that lacks pages, as when only a part of the VM's memory can be read. */
+export function forAllPages(read: Outcome<Digests>, pageCount: number): Outcome<Digests> {
+  if (!read.ok || pagesIn(read.value) === pageCount) return read;
+  return failed(
+    new DwcpError(
+      'ERR_DWCP_UNSUPPORTED',
+      "a part of the VM's memory cannot be read for verification",
+      {
+        hint: 'Migrate with --verify off.',
+      },
+    ),
+  );
 }
 
 /** The run that has a digest for each of its pages. */

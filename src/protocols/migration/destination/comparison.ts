@@ -4,7 +4,7 @@
 
 import type { Digests } from '../../../ports/memory.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { forEachDifference, pagesIn } from '../digest-runs.ts';
+import { forAllPages, forEachDifference, pagesIn } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
 import { DIGEST_PIECE_PAGES } from '../types.ts';
 import { fail } from './discard.ts';
@@ -39,14 +39,11 @@ function nextComparison(state: DestinationState): void {
   state.emit({ type: 'digests', firstPage: block.firstPage, pageCount: pagesIn(block.digests) });
 }
 
-export function compare(
-  state: DestinationState,
-  firstPage: number,
-  outcome: Outcome<Digests>,
-): void {
+export function compare(state: DestinationState, firstPage: number, read: Outcome<Digests>): void {
   state.isComparing = false;
   const block = state.blocks.shift();
   if (block === undefined || block.firstPage !== firstPage) return;
+  const outcome = forAllPages(read, pagesIn(block.digests));
   if (!outcome.ok) return digestFault(state, outcome.error);
   const isKeyed = state.terms?.digestKey !== undefined;
   const { firstDifferent } = state;

@@ -5,9 +5,8 @@
  */
 
 import type { Digests } from '../../../ports/memory.ts';
-import { assert } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { pagesIn } from '../digest-runs.ts';
+import { forAllPages } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
 import { stretchAt } from '../page-space.ts';
 import type { MigrationMessage } from '../types.ts';
@@ -99,13 +98,13 @@ function endOf({ phase, stretches, pageCount }: SourceState): number {
   return phase === 'strictVerify' ? (stretches[0]?.endPage ?? 0) : pageCount;
 }
 
-export function digested(state: SourceState, firstPage: number, outcome: Outcome<Digests>): void {
+export function digested(state: SourceState, firstPage: number, read: Outcome<Digests>): void {
   state.busy = null;
   if (state.wantAbort !== null) return abortNow(state);
   if (!isComparing(state)) return destroySourceWhenIdle(state);
-  if (!outcome.ok) return verificationFailed(state, outcome.error);
   const pageCount = pieceAt(state, firstPage);
-  assert(pagesIn(outcome.value) === pageCount, 'a digest for every page');
+  const outcome = forAllPages(read, pageCount);
+  if (!outcome.ok) return verificationFailed(state, outcome.error);
   state.nextDigestPage = firstPage + pageCount;
   state.unsentPieces.push([...outcome.value]);
   nextDigests(state);
