@@ -15,7 +15,7 @@ type Sample = readonly [Signal, number];
 
 const LINK_SAMPLE_MS = 5000;
 /**
- * A migration reports ten times a second while it copies, so a gap this long means that the link
+ * A migration reports five times a second while it copies, so a gap this long means that the link
  * was idle.
  */
 const IDLE_MS = 1000;
