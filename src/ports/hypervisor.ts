@@ -132,8 +132,6 @@ export interface Guest extends Partial<PostcopyGuest> {
   unpause?(done: Completion<void>): void;
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
-  /** As `OutgoingMigration.destroySource`, after an agent restart. Absent if `kill` does the same. */
-  destroySource?(done: Completion<void>): void;
   /** Drops the agent's handles. The guest's process is not touched. */
   detach(): void;
   /**

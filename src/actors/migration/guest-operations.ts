@@ -104,7 +104,6 @@ export function destroySource(
   done: Completion<void>,
 ): void {
   if (outgoing !== null) return outgoing.destroySource(done);
-  if (guest?.destroySource !== undefined) return guest.destroySource(done);
   if (guest !== null) return guest.kill(done);
   done(succeeded(undefined));
 }

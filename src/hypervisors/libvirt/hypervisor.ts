@@ -16,7 +16,7 @@ import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libv
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { attempt, call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
+import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
 import { admitArrival } from './admission.ts';
 import { RamArrivals, restrictRestoredRam } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
@@ -120,7 +120,9 @@ export class LibvirtHypervisor implements Hypervisor {
       // A note of this very QEMU tells of a migration that must still be completed or undone.
       let lost: Partial<DomainNote> = {};
       if (host.notes.read(name)?.pid !== qemu.pid) {
-        if (problem !== null || (yield* mayIgnoreSharedRam(libvirt, id))) lost = LOST_MIGRATION;
+        // A frozen QEMU cannot be asked, and only a migration freezes it.
+        const wasMigrating = problem !== null || host.process(qemu).isFrozen();
+        if (wasMigrating || (yield* ignoresSharedRam(libvirt, id))) lost = LOST_MIGRATION;
         yield* endJob(host, name, null);
         host.notes.remove(name);
       }
@@ -194,10 +196,9 @@ function rewriteNote(domain: Domain): void {
  * Tells a domain whose note was deleted during a migration from one that dwcp never managed, whose
  * jobs and settings are the operator's. libvirt itself never turns `x-ignore-shared` on.
  */
-function* mayIgnoreSharedRam(libvirt: LibvirtConnection, id: DomainId): Steps<boolean> {
-  const found = yield* tryCall((done) => libvirt.qmp(id, 'query-migrate-capabilities', {}, done));
-  if (!found.ok) return true;
-  return listOf(found.value)
+function* ignoresSharedRam(libvirt: LibvirtConnection, id: DomainId): Steps<boolean> {
+  const found = yield* call((done) => libvirt.qmp(id, 'query-migrate-capabilities', {}, done));
+  return listOf(found)
     .map(fieldsOf)
     .some(({ capability, state }) => capability === 'x-ignore-shared' && state === true);
 }

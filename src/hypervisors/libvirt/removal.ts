@@ -29,9 +29,11 @@ type Request = (libvirt: LibvirtConnection, done: Completion<void>) => void;
  * Kills QEMU. A migration's source is undefined too, but its NVRAM and TPM state stay. A domain that
  * is merely stopped stays defined, as after `virsh destroy`.
  */
-export function* remove(domain: Domain, isSource = false): Steps<void> {
+export function* remove(domain: Domain, isKnownSource = false): Steps<void> {
   const { host, id } = domain;
-  const { incoming } = domain.note;
+  const { incoming, outgoing } = domain.note;
+  // An agent that has restarted since the freeze only kills the VM.
+  const isSource = isKnownSource || (outgoing !== undefined && domain.isFrozen());
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
   // The other host has the snapshots then.
   const isCopy = isArriving || domain.isFrozen();

@@ -21,7 +21,6 @@ import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
 import { HostDomains } from '../../../src/actors/vms/domains/domains.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
-import { DomainGuest } from '../../../src/hypervisors/libvirt/guest.ts';
 import { DomainOrphans } from '../../../src/hypervisors/libvirt/orphans.ts';
 import { element, formatXml } from '../../../src/protocols/libvirt/xml.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
@@ -281,11 +280,7 @@ describe('a domain in the scenario operations', () => {
       yield* op.run(other, { type: 'stop', vm: vm.name, force: true });
       site.world.violate('story', definedAt(scene, other) ? 'passed' : 'undefined by a stop');
     };
-    proves(story, /still defined/, [
-      DomainGuest.prototype,
-      'destroySource',
-      () => DomainGuest.prototype.kill,
-    ]);
+    proves(story, /still defined/, [Domain.prototype, 'isFrozen', () => () => false]);
   });
 
   it('stays on its source if it starts a nested guest, and then migrates by the stream', () => {
