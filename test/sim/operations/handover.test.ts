@@ -24,6 +24,12 @@ function migrate(kind: AccessKind, more: readonly Feature[] = []): string {
     process.catchUp();
     access.flush(process.host);
     access.kind = kind;
+    // The guest writes after every flush that it lives to see, however short the migration is.
+    const flush = access.flush.bind(access);
+    access.flush = (host) => {
+      flush(host);
+      if (process.isExecuting) access.written(process, 0);
+    };
     const to = op.site.world.hostAt(process.simHost.index + 1).name;
     yield* op.run(process.simHost, { type: 'migrate', vm: 'db', options: { to } });
     if (process.isExecuting) result = 'stayed';
