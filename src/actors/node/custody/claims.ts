@@ -5,7 +5,6 @@
  */
 import type { ClaimReceipt } from '../../../api.ts';
 import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
-import { isCopyInDoubt } from '../../../protocols/ownership/claim.ts';
 import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
 import {
   Claim,
@@ -75,11 +74,14 @@ export class Claims {
     }
   }
 
-  /** Keeps a migration from asking the operator about a copy that no longer exists. */
+  /**
+   * Keeps a migration from asking the operator about a copy that no longer exists. After a forced
+   * recovery it would ask about any copy that is not known to be outdated.
+   */
   guestExited(vm: string): void {
     const { guests, sessions } = this.#parts;
     const source = sessions.sourceOf(vm);
-    if (guests.get(vm)?.isGone && isCopyInDoubt(source?.copy?.() ?? null))
+    if (guests.get(vm)?.isGone && source?.copy?.() !== 'outdated')
       source?.ref.tell({ type: 'copyGone' });
   }
 

@@ -1,0 +1,16 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Claims } from '../../../src/actors/node/custody/claims.ts';
+
+for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
+  test(`a migration hears that its ${copy} copy has exited`, () => {
+    const heard: unknown[] = [];
+    const source = { copy: () => copy, ref: { tell: (message: unknown) => heard.push(message) } };
+    const parts = {
+      guests: new Map([['vm', { isGone: true }]]),
+      sessions: { sourceOf: () => source },
+    };
+    new Claims(parts as never).guestExited('vm');
+    assert.deepEqual(heard, [{ type: 'copyGone' }]);
+  });
+}
