@@ -10,7 +10,7 @@ import { mapGuestMemory, PAGE_BYTES } from '../src/hypervisors/memory/memory.ts'
 import { NativeMemoryGuest } from '../src/hypervisors/memory/process.ts';
 import { memoryGuest } from '../src/hypervisors/memory-guest.ts';
 import { createPageSet, createTracker } from '../src/native.ts';
-import type { DirtyTracker, DirtyTrackingBackend } from '../src/ports/memory.ts';
+import type { DirtyScan, DirtyTracker, DirtyTrackingBackend } from '../src/ports/memory.ts';
 import { assert } from '../src/util/assert.ts';
 import { promised } from '../src/util/promised.ts';
 import { formatBytes } from '../src/util/units.ts';
@@ -103,7 +103,8 @@ async function measureTracker(
   let inventedPages = 0;
   let start = 0;
   const write = (count: number) => writePages(guest, start, stride, count);
-  const scanMs = (): number => tracker.scan(found).elapsedUs / 1000;
+  const scanMs = async (): Promise<number> =>
+    (await promised<DirtyScan>((done) => tracker.scan(found, 'running', done))).elapsedUs / 1000;
   /** Checks that the scans found exactly the pages of the latest `write`. */
   const check = (count: number): void => {
     let seen = 0;
@@ -115,17 +116,17 @@ async function measureTracker(
     found.clear();
     start = (start + count * stride) % dataPages;
   };
-  const firstScanMs = scanMs();
+  const firstScanMs = await scanMs();
   assert(found.size() === found.pageCount, 'the first scan returns every page');
   found.clear();
-  const idleScanMs = scanMs();
+  const idleScanMs = await scanMs();
   check(0);
   const protectedNs = await write(plan.scatteredPages);
   const writtenNs = await write(plan.scatteredPages);
-  const scatteredScanMs = scanMs();
+  const scatteredScanMs = await scanMs();
   check(plan.scatteredPages);
   await write(dataPages);
-  const fullScanMs = scanMs();
+  const fullScanMs = await scanMs();
   check(dataPages);
   // Scan concurrently with the writes: a page written while its neighbour is being protected must
   // be found too.
@@ -133,12 +134,9 @@ async function measureTracker(
   const writing = write(dataPages).finally(() => {
     isWriting = false;
   });
-  while (isWriting) {
-    scanMs();
-    await new Promise((resolve) => setImmediate(resolve));
-  }
+  while (isWriting) await scanMs();
   await writing;
-  scanMs();
+  await scanMs();
   check(dataPages);
   const firstWriteUs = (protectedNs - writtenNs) / 1000 / plan.scatteredPages;
   const scans = { firstScanMs, idleScanMs, scatteredScanMs, fullScanMs };

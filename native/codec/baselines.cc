@@ -95,7 +95,9 @@ void Baselines::Forget(uint64_t page) {
   Stripe& stripe = StripeOf(page);
   std::lock_guard<std::mutex> lock(stripe.mutex);
   uint32_t& place = slot_of_[page];
-  if (place != kNever && place != kSent) {
+  // Unused RAM gets no entry.
+  if (place == kNever) return;
+  if (place != kSent) {
     slots_[place - 1].used = false;
     stripe.free.push_back(place - 1);
   }

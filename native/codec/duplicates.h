@@ -52,7 +52,9 @@ class Duplicates {
   }
 
   // The peer no longer has what was last noted for this page, or never got it.
-  void Forget(uint64_t page) { SetTag(page, 0); }
+  void Forget(uint64_t page) {
+    if (Tag(page) != 0) SetTag(page, 0);
+  }
 
  private:
   // At most 96 MiB, for 12 GiB of pages. Beyond that, newer pages replace older ones.

@@ -127,7 +127,7 @@ Offer ReceiveCore::Offered(uint64_t seq, uint64_t bytes) {
 
 bool ReceiveCore::IsNewer(uint64_t page, uint64_t seq) const {
   DWCP_CHECK(page < versions_.size(), "a page lies in its region");
-  return versions_[page] < seq;
+  return versions_[page] < seq && block_versions_[page / kBlockPages] < seq;
 }
 
 bool ReceiveCore::MayAdmit(uint64_t page, uint64_t seq) const {
@@ -138,6 +138,15 @@ bool ReceiveCore::MayAdmit(uint64_t page, uint64_t seq) const {
 bool ReceiveCore::AdmitPage(uint64_t page, uint64_t seq) {
   if (!MayAdmit(page, seq)) return false;
   versions_[page] = seq;
+  return true;
+}
+
+bool ReceiveCore::AdmitBlock(uint64_t first, uint64_t seq) {
+  DWCP_CHECK(first % kBlockPages == 0, "a block is aligned");
+  for (uint64_t page = first; page < first + kBlockPages; page++) {
+    if (!MayAdmit(page, seq)) return false;
+  }
+  block_versions_[first / kBlockPages] = seq;
   return true;
 }
 

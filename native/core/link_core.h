@@ -99,9 +99,13 @@ enum class Offer { kNew, kDuplicate, kImpossible };
 
 class ReceiveCore {
  public:
+  static constexpr uint64_t kBlockPages = 512;
+
   // `page_count` is 0 for a byte stream.
   ReceiveCore(uint64_t window_bytes, uint64_t page_count)
-      : window_bytes_(window_bytes), versions_(page_count) {}
+      : window_bytes_(window_bytes),
+        versions_(page_count),
+        block_versions_(page_count / kBlockPages + 1) {}
 
   // Call when a verified chunk arrives. kNew claims the sequence, and the caller must then write
   // the chunk. A chunk beyond the granted credit is kImpossible, so a peer cannot make this host
@@ -117,6 +121,9 @@ class ReceiveCore {
   // Records `seq` as the page's version and returns true, unless the page already has this version
   // or a newer one. The caller writes the page only on true.
   bool AdmitPage(uint64_t page, uint64_t seq);
+  // AdmitPage for all pages of the block that starts at `first`, or else for none. It needs no
+  // memory for each page, so the unused RAM of a large VM costs none.
+  bool AdmitBlock(uint64_t first, uint64_t seq);
   // Call once the chunk is written. It is then acknowledged, and its credit is returned.
   void Landed(uint64_t seq);
   // Whether chunk `seq` has already been received: it is written, or is being written.
@@ -142,7 +149,8 @@ class ReceiveCore {
   uint64_t beyond_bytes_ = 0;  // bytes of chunks beyond the cumulative acknowledgement
   uint64_t highest_ = 0;
   std::array<Slot, kOutstandingMax> slots_{};
-  PageTable<uint64_t> versions_;
+  // A page's version is the higher of its own and its block's.
+  PageTable<uint64_t> versions_, block_versions_;
 };
 
 template <typename OnRelease>

@@ -1,19 +1,17 @@
 #include "memory/digest_scan.h"
 
 #include <fcntl.h>
-#include <sched.h>
 #include <sys/ioctl.h>
-#include <sys/mman.h>
 #include <sys/uio.h>
 
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
-#include <future>
 #include <optional>
 #include <string>
 #include <system_error>
 
+#include "memory/parallel.h"
 #include "memory/tracking/descriptor.h"
 #include "memory/tracking/pagemap_scan.h"
 
@@ -23,7 +21,7 @@ namespace {
 // What a thread takes at a time: a whole number of huge pages.
 constexpr uint64_t kSlicePages = 2048;
 // More would only compete for the memory bus, and with the host's other VMs.
-constexpr int kThreadsMax = 8;
+constexpr uint64_t kThreadsMax = 8;
 
 void ReadProcess(pid_t pid, uint64_t address, void* bytes, size_t count) {
   const iovec to{bytes, count};
@@ -33,18 +31,11 @@ void ReadProcess(pid_t pid, uint64_t address, void* bytes, size_t count) {
   throw std::system_error(read < 0 ? errno : EFAULT, std::generic_category(), "process_vm_readv");
 }
 
-int ThreadCount() {
-  cpu_set_t allowed;
-  if (sched_getaffinity(0, sizeof allowed, &allowed) != 0) return kThreadsMax;
-  return std::min(kThreadsMax, CPU_COUNT(&allowed));
-}
-
 class Scanner {
  public:
   explicit Scanner(const DigestScan& scan)
       : scan_(scan),
         end_(scan.first_page + scan.page_count),
-        next_(scan.first_page),
         digests_(scan.page_count, scan.digester.of_zeros()) {
     if (scan.region != nullptr && !scan.marks_discarded) return;
     const std::string path = "/proc/" + std::to_string(scan.pid) + "/pagemap";
@@ -54,25 +45,17 @@ class Scanner {
   }
 
   DigestRuns Run() {
-    // Starting the helpers takes longer than a range without data does.
-    while (next_ < end_ && !has_read_) TakeSlice();
-    const auto work = [this] {
-      while (next_ < end_) TakeSlice();
-    };
-    std::vector<std::future<void>> helpers;
-    for (int left = ThreadCount() - 1; left > 0 && next_ < end_; left--) {
-      // The library falls back to `deferred` if it cannot start a thread.
-      helpers.push_back(std::async(std::launch::async | std::launch::deferred, work));
-    }
-    work();
-    for (auto& helper : helpers) helper.get();
+    uint64_t first = scan_.first_page;
+    // Starting threads takes longer than a range without data does.
+    for (; first < end_ && !has_read_; first += kSlicePages) DigestSlice(first);
+    const uint64_t slices = first < end_ ? (end_ - first + kSlicePages - 1) / kSlicePages : 0;
+    ForEachInParallel(slices, kThreadsMax,
+                      [&](uint64_t slice) { DigestSlice(first + slice * kSlicePages); });
     return DigestRuns::Fold(scan_.page_count, [this](uint32_t at) { return digests_[at]; });
   }
 
  private:
-  void TakeSlice() {
-    const uint64_t first = next_.fetch_add(kSlicePages);
-    if (first >= end_) return;
+  void DigestSlice(uint64_t first) {
     const uint64_t end = std::min(end_, first + kSlicePages);
     // The entries come first, because reading a page may map it.
     uint64_t entries[kSlicePages];
@@ -81,22 +64,11 @@ class Scanner {
     if (scan_.marks_discarded) MarkDiscarded(first, end, entries);
   }
 
-  // Reading a hole through the mapping would allocate it. Only the file system may say that a page
-  // is one: a page that is not resident may be in swap. `mincore` tells how far the data surely
-  // goes, where SEEK_HOLE would walk all of a full file for each slice.
   void DigestMapped(uint64_t first, uint64_t end) {
-    const Region& region = *scan_.region;
-    uint64_t page = region.NextData(first);
-    if (page >= end) return;
-    has_read_ = true;
-    unsigned char resident[kSlicePages];
-    if (mincore(region.page(first), (end - first) * kPageBytes, resident) != 0) {
-      std::fill_n(resident, end - first, 0);
-    }
-    while (page < end) {
-      DigestOf(page) = scan_.digester.Digest(region.page(page));
-      if (++page < end && (resident[page - first] & 1) == 0) page = region.NextData(page);
-    }
+    scan_.region->ForEachDataPage(first, end, [this](uint64_t page) {
+      has_read_.store(true, std::memory_order_relaxed);
+      DigestOf(page) = scan_.digester.Digest(scan_.region->page(page));
+    });
   }
 
   // Skips the pages that map the kernel's page of zeros, as unused RAM does once QEMU has read it.
@@ -154,7 +126,6 @@ class Scanner {
 
   const DigestScan& scan_;
   const uint64_t end_;
-  std::atomic<uint64_t> next_;
   std::atomic<bool> has_read_{false};
   std::vector<PageDigest> digests_;
   std::optional<Descriptor> pagemap_;

@@ -11,7 +11,8 @@ namespace dwcp {
 
 class PageDigests {
  public:
-  explicit PageDigests(uint64_t page_count) : table_(std::make_shared<Table>(page_count)) {}
+  PageDigests(uint64_t page_count, const PageDigester& digester)
+      : table_(std::make_shared<Table>(page_count, digester.of_zeros())) {}
   PageDigests(PageDigests&&) = default;
   PageDigests& operator=(PageDigests&&) = default;
   // The same table rather than a copy, for a reader that outlives the writer. With `is_final`,
@@ -20,9 +21,20 @@ class PageDigests {
     if (is_final) table_->is_final = true;
     return *this;
   }
-  PageDigest operator[](uint64_t page) const { return ~table_->inverted[page]; }
+  PageDigest operator[](uint64_t page) const {
+    const PageDigest inverted = table_->inverted[page];
+    return inverted == 0 && WasZeros(page) ? table_->of_zeros : ~inverted;
+  }
   void Set(uint64_t page, PageDigest digest) {
-    if (!table_->is_final.load(std::memory_order_relaxed)) table_->inverted[page] = ~digest;
+    if (table_->is_final.load(std::memory_order_relaxed)) return;
+    if (digest == table_->of_zeros || digest == kNeverLanded) {
+      if (WasZeros(page) != (digest != kNeverLanded)) {
+        __atomic_fetch_xor(&table_->zeros[page / 64], BitOf(page), __ATOMIC_RELAXED);
+      }
+      table_->inverted.Reset(page);
+    } else {
+      table_->inverted[page] = ~digest;
+    }
   }
   uint64_t size() const { return table_->inverted.size(); }
 
@@ -30,11 +42,19 @@ class PageDigests {
   static_assert(kNeverLanded == ~PageDigest{0},
                 "an all-zero table must mean that no page has a digest");
   struct Table {
-    explicit Table(uint64_t page_count) : inverted(page_count) {}
+    Table(uint64_t page_count, PageDigest of_zeros)
+        : inverted(page_count), zeros(page_count / 64 + 1), of_zeros(of_zeros) {}
     PageTable<PageDigest> inverted;
+    // A bit for each page of zeros, which needs no entry in `inverted`. An entry overrides its bit.
+    PageTable<uint64_t> zeros;
+    const PageDigest of_zeros;
     std::atomic<bool> is_final{false};
   };
   PageDigests(const PageDigests&) = default;
+  static uint64_t BitOf(uint64_t page) { return uint64_t{1} << (page % 64); }
+  bool WasZeros(uint64_t page) const {
+    return (__atomic_load_n(&table_->zeros[page / 64], __ATOMIC_RELAXED) & BitOf(page)) != 0;
+  }
 
   std::shared_ptr<Table> table_;
 };

@@ -38,7 +38,10 @@ void PageQueue::Push(const std::vector<Page>& pages, Buffer* buffer) {
   if (pages.empty()) return;
   std::lock_guard<std::mutex> lock(mutex_);
   for (const Page& page : pages) {
-    __atomic_store_n(&bytes_of_[page.number], page.bytes, __ATOMIC_RELEASE);
+    // Even storing null would allocate the entries of all unused RAM.
+    if (bytes_of_[page.number] != page.bytes) {
+      __atomic_store_n(&bytes_of_[page.number], page.bytes, __ATOMIC_RELEASE);
+    }
     waiting_.push_back(page.number);
   }
   last_sequence_.reset();

@@ -63,19 +63,24 @@ uint64_t PageSet::Size() const {
   return size;
 }
 
-uint64_t PageSet::Next(uint64_t from) const {
-  from = std::max(from, first_block_ * kBlockPages);
-  while (from / kBlockPages < end_block()) {
+uint64_t PageSet::Seek(uint64_t from, uint64_t end, bool is_in) const {
+  if (is_in) from = std::max(from, first_block_ * kBlockPages);
+  const uint64_t last = is_in ? std::min(end, end_block() * kBlockPages) : end;
+  const uint64_t flipped = is_in ? 0 : ~uint64_t{0};
+  while (from < last) {
     const uint64_t start = from - from % kBlockPages;
     if (const uint64_t* words = Find(from / kBlockPages)) {
+      const uint64_t word_count = std::min(kBlockWords, (last - start + 63) / 64);
       uint64_t index = WordOf(from);
-      uint64_t word = words[index] & ~(BitOf(from) - 1);
-      while (word == 0 && ++index < kBlockWords) word = words[index];
-      if (word != 0) return start + index * 64 + static_cast<uint64_t>(__builtin_ctzll(word));
+      uint64_t word = (words[index] ^ flipped) & ~(BitOf(from) - 1);
+      while (word == 0 && ++index < word_count) word = words[index] ^ flipped;
+      if (word != 0) return std::min<uint64_t>(end, start + index * 64 + __builtin_ctzll(word));
+    } else if (!is_in) {
+      return from;
     }
     from = start + kBlockPages;
   }
-  return page_count_;
+  return end;
 }
 
 uint64_t PageSet::End() const {

@@ -29,7 +29,19 @@ class PageSet {
   void Subtract(const PageSet& other);
   uint64_t Size() const;
   // First page at or after `from` that is in the set, or page_count() when there is none.
-  uint64_t Next(uint64_t from) const;
+  uint64_t Next(uint64_t from) const { return NextIn(from, page_count_); }
+  // The first page from `from` to before `end` that is in the set, or is not, or else `end`.
+  uint64_t NextIn(uint64_t from, uint64_t end) const { return Seek(from, end, true); }
+  uint64_t NextAbsent(uint64_t from, uint64_t end) const { return Seek(from, end, false); }
+  // Calls `visit(first, count)` for each run of the set's pages from `from` to before `end`.
+  template <typename Visit>
+  void ForEachRun(uint64_t from, uint64_t end, const Visit& visit) const {
+    while ((from = NextIn(from, end)) < end) {
+      const uint64_t first = from;
+      from = NextAbsent(first, end);
+      visit(first, from - first);
+    }
+  }
   // The page after the last one in the set, or 0 for an empty set.
   uint64_t End() const;
   // From now until Clear, threads may change different blocks at the same time.
@@ -47,6 +59,7 @@ class PageSet {
     const uint64_t index = block - first_block_;
     return index < blocks_.size() && !blocks_[index].empty() ? blocks_[index].data() : nullptr;
   }
+  uint64_t Seek(uint64_t from, uint64_t end, bool is_in) const;
   uint64_t* Make(uint64_t block);
   // Extends `blocks_` to have a place for this block.
   void Cover(uint64_t block);

@@ -20,6 +20,10 @@ class PageTable {
   explicit PageTable(uint64_t page_count) : size_(page_count), values_(Zeros(page_count)) {}
   T& operator[](uint64_t page) { return values_[page]; }
   const T& operator[](uint64_t page) const { return values_[page]; }
+  // Unlike assigning zero, this allocates nothing.
+  void Reset(uint64_t page) {
+    if (values_[page] != T{}) values_[page] = T{};
+  }
   uint64_t size() const { return size_; }
   // For a hash table. Its first uses would otherwise each wait for two page faults.
   void ExpectRandomAccess() {

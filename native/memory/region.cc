@@ -168,6 +168,22 @@ uint64_t Region::NextData(uint64_t page) const {
   return page_count();
 }
 
+// Only the file system may say that a page is a hole: a page that is not resident may be in swap.
+// `mincore` tells how far the data surely goes, where SEEK_HOLE would walk all of a full file.
+void Region::ForEachDataPage(uint64_t first, uint64_t end,
+                             const std::function<void(uint64_t page)>& visit) const {
+  uint64_t at = first < end ? NextData(first) : end;
+  if (at >= end) return;
+  std::vector<unsigned char> resident(end - first);
+  if (mincore(page(first), (end - first) * kPageBytes, resident.data()) != 0) {
+    std::fill(resident.begin(), resident.end(), 0);
+  }
+  while (at < end) {
+    visit(at);
+    if (++at < end && (resident[at - first] & 1) == 0) at = NextData(at);
+  }
+}
+
 Region::~Region() {
   guard_.reset();
   if (fd_ >= 0 || !parts_.empty()) {

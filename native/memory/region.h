@@ -4,6 +4,7 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -63,6 +64,10 @@ class Region {
   // The first page from `page` on that is not a hole of its file, or page_count() if there is none.
   // Safe on any thread. Throws std::system_error.
   uint64_t NextData(uint64_t page) const;
+  // Visits the pages from `first` to before `end`, except holes: reading one through the mapping
+  // would allocate it. Safe on any thread. Throws std::system_error.
+  void ForEachDataPage(uint64_t first, uint64_t end,
+                       const std::function<void(uint64_t page)>& visit) const;
   void Read(uint64_t page, uint8_t* to);
   void Write(uint64_t first, uint64_t count, const uint8_t* bytes);
   // Zeroes pages. A page that is already zero is not written.

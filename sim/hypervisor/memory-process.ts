@@ -70,7 +70,7 @@ export class SimMemoryProcess implements MemoryProcess {
   }
 
   track(): DirtyTracker {
-    return trackWrites(this.#process);
+    return trackWrites(this.#guests, this.#process);
   }
 
   onGone(listener: () => void): void {

@@ -64,6 +64,11 @@ export class SimMemory {
     this.#written.fill(0, firstPage, endPage);
   }
 
+  /** The pages that were never touched. Only a shared file has any. */
+  holes(): SimPageSet {
+    return new SimPageSet(this.pageCount);
+  }
+
   /** Marks all pages dirty, as the first scan of a new tracker reports them. */
   restartTracking(): void {
     this.#written.fill(1);
@@ -139,6 +144,10 @@ export class SimRegion implements Region {
     this.memory = memory;
     this.sizeBytes = memory.pageCount * PAGE_BYTES;
     this.catchUp = catchUp;
+  }
+
+  get isEmpty(): boolean {
+    return this.memory.holes().size() === this.memory.pageCount;
   }
 
   close(): void {}

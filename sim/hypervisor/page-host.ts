@@ -15,7 +15,7 @@ export function simPageHost(guests: HostGuests, process: () => GuestProcess): Pa
     later: (run) => guests.later(TURN_US, run),
     randomBytes: (count) => new Uint8Array(count),
     createPageSet: (pageCount) => new SimPageSet(pageCount),
-    digestPages: (region, firstPage, pageCount, _holes, key) =>
+    digestPages: (region, firstPage, pageCount, key) =>
       (region as SimRegion).memory.digests(firstPage, pageCount, key),
     scanDigests: (region, firstPage, pageCount, key, done) =>
       guests.later(TURN_US, () =>

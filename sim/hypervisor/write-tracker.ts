@@ -1,37 +1,69 @@
 /** The simulated implementation of `DirtyTracker`. */
 import type { DirtyTracker } from '../../src/ports/memory.ts';
+import type { Completion } from '../../src/util/errors.ts';
+import { attempt } from '../../src/util/steps.ts';
 import type { GuestProcess } from './guest-process.ts';
-import { living } from './host-guests.ts';
+import { type HostGuests, living } from './host-guests.ts';
 import type { SimPageSet } from './memory.ts';
 
 const SLICES = 3;
+const SCAN_US = [1, 600] as const;
 
-export function trackWrites(process: GuestProcess): DirtyTracker {
+/** The guest goes on writing between a scan and its answer. */
+function scanNow<T>(
+  guests: HostGuests,
+  process: GuestProcess,
+  scan: () => T,
+  done: Completion<T>,
+): void {
+  const outcome = attempt(() => {
+    living(process).catchUp();
+    return scan();
+  });
+  guests.later(SCAN_US, () => done(outcome));
+}
+
+export function trackWrites(guests: HostGuests, process: GuestProcess): DirtyTracker {
   const { memory } = living(process);
   memory.restartTracking();
   return {
     backend: 'pagemap-scan',
-    scan: (into) => {
-      living(process).catchUp();
-      memory.scan(into as SimPageSet);
-      return { dirtyPages: into.size(), elapsedUs: 0 };
-    },
+    scan: (into, _vm, done) =>
+      scanNow(
+        guests,
+        process,
+        () => {
+          memory.scan(into as SimPageSet);
+          return { dirtyPages: into.size(), elapsedUs: 0 };
+        },
+        done,
+      ),
     close: () => {},
   };
 }
 
-/** Like the tracker of a real QEMU, this one can begin slice by slice. */
-export function trackWritesInSlices(process: GuestProcess): DirtyTracker {
-  const tracker = trackWrites(process);
+/** Like the tracker of a real QEMU, this one can begin slice by slice, and skip holes. */
+export function trackWritesInSlices(guests: HostGuests, process: GuestProcess): DirtyTracker {
   const { memory } = process;
   let trackedPages = 0;
   return {
-    ...tracker,
-    trackNextSlice: (into) => {
-      living(process).catchUp();
-      const firstPage = trackedPages;
-      trackedPages = Math.min(memory.pageCount, firstPage + Math.ceil(memory.pageCount / SLICES));
-      memory.scan(into as SimPageSet, firstPage, trackedPages);
-    },
+    ...trackWrites(guests, process),
+    trackNextSlice: (into, holes, done) =>
+      scanNow(
+        guests,
+        process,
+        () => {
+          const firstPage = trackedPages;
+          trackedPages = Math.min(
+            memory.pageCount,
+            firstPage + Math.ceil(memory.pageCount / SLICES),
+          );
+          memory.scan(into as SimPageSet, firstPage, trackedPages);
+          if (holes === 'skip') into.exclude(memory.holes());
+          const skippedPages = trackedPages - firstPage - into.size();
+          return { skippedPages, pagesLeft: memory.pageCount - trackedPages };
+        },
+        done,
+      ),
   };
 }

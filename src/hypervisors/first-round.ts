@@ -3,69 +3,61 @@
  * is sent. Until then the guest writes to it without page faults, and those writes need no second
  * copy. That nearly halves both the faults and the second round.
  */
-import type { PageSet } from '../ports/memory.ts';
+import type { PageSet, TrackedSlice } from '../ports/memory.ts';
+import type { PageHost } from '../ports/memory-process.ts';
+import { type Completion, succeeded } from '../util/errors.ts';
 
 export interface SlicedMemory {
-  readonly createPageSet: () => PageSet;
-  readonly trackNextSlice: (into: PageSet) => void;
-  /** Lists the pages that need not be sent, because they are holes at both ends. Null if none. */
-  readonly skippable: () => PageSet | null;
-  readonly nowUs: () => number;
-}
-
-export interface Slice {
-  readonly pages: PageSet;
-  readonly skippedPages: number;
+  readonly host: Pick<PageHost, 'createPageSet' | 'nowUs'>;
+  readonly pageCount: number;
+  readonly trackNextSlice: (into: PageSet, done: Completion<TrackedSlice>) => void;
 }
 
 export class FirstRound {
   readonly #memory: SlicedMemory;
-  readonly #untracked: PageSet;
-  #skippable: PageSet | null;
   /** When the tracking of each slice began. */
   readonly #trackedAtUs: number[] = [];
+  #remainingPages: number;
+  #skippedPages = 0;
+  #isTracking = false;
 
   constructor(memory: SlicedMemory) {
     this.#memory = memory;
-    this.#skippable = memory.skippable();
-    this.#untracked = memory.createPageSet();
-    this.#untracked.addAll();
-    if (this.#skippable !== null) this.#untracked.exclude(this.#skippable);
+    this.#remainingPages = memory.pageCount;
   }
 
   /** An estimate of the pages that later slices will have to send. */
   get remainingPages(): number {
-    return this.#untracked.size();
+    return this.#remainingPages;
+  }
+
+  /** The pages that were not sent, because they are holes at both ends. */
+  get skippedPages(): number {
+    return this.#skippedPages;
   }
 
   /** For how long the average page has been tracked. */
   get trackedUs(): number {
     const sumUs = this.#trackedAtUs.reduce((sum, atUs) => sum + atUs, 0);
-    return this.#memory.nowUs() - sumUs / this.#trackedAtUs.length;
+    return this.#memory.host.nowUs() - sumUs / this.#trackedAtUs.length;
   }
 
-  /** Null after the last slice. */
-  next(): Slice | null {
-    const pages = this.#memory.createPageSet();
-    this.#memory.trackNextSlice(pages);
-    const pageCount = pages.size();
-    if (pageCount === 0) return null;
-    this.#trackedAtUs.push(this.#memory.nowUs());
-    this.#untracked.exclude(pages);
-    // The guest may have filled a hole unnoticed, so only a list made from now on can be trusted.
-    // Listing is slow for a large VM, and pointless for a slice that had no holes before.
-    if (this.#hadHoles(pages)) {
-      this.#skippable = this.#memory.skippable();
-      if (this.#skippable !== null) pages.exclude(this.#skippable);
-    }
-    return { pages, skippedPages: pageCount - pages.size() };
+  /** False after the last slice, and while `next` has not completed. */
+  get hasNext(): boolean {
+    return this.#remainingPages > 0 && !this.#isTracking;
   }
 
-  #hadHoles(pages: PageSet): boolean {
-    if (this.#skippable === null) return false;
-    const withData = this.#memory.createPageSet();
-    withData.include(pages);
-    withData.exclude(this.#skippable);
-    return withData.size() < pages.size();
+  next(done: Completion<PageSet>): void {
+    const { host, pageCount, trackNextSlice } = this.#memory;
+    const pages = host.createPageSet(pageCount);
+    this.#isTracking = true;
+    trackNextSlice(pages, (slice) => {
+      this.#isTracking = false;
+      if (!slice.ok) return done(slice);
+      this.#trackedAtUs.push(host.nowUs());
+      this.#remainingPages = slice.value.pagesLeft;
+      this.#skippedPages += slice.value.skippedPages;
+      done(succeeded(pages));
+    });
   }
 }

@@ -8,6 +8,7 @@ import type { OutgoingOptions, RoundReport, TransferProgress } from '../ports/hy
 import {
   type DigestKey,
   type Digests,
+  type DirtyScan,
   type DirtyTracker,
   PAGE_HASH_KEY_BYTES,
   type PageSet,
@@ -16,7 +17,7 @@ import {
 import type { PageHost } from '../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 import { attempt } from '../util/steps.ts';
 import { FirstRound } from './first-round.ts';
 
@@ -35,8 +36,6 @@ export interface WrittenMemory {
    * write-protected. Absent if only the guest's CPUs write.
    */
   readonly settle?: (done: Completion<void>) => void;
-  /** Lists the pages that were never touched (holes). Reading them would allocate memory. */
-  readonly holes?: () => PageSet;
   /**
    * The destination's memory is all zeros, so pages that the guest never touched need not be sent.
    */
@@ -54,9 +53,11 @@ interface Round {
   readonly isLast: boolean;
   /** Null unless the round is sent slice by slice. */
   readonly slices: FirstRound | null;
-  /** The batches of pages that the destination has not acknowledged yet. */
+  /** The batches of pages that are being found or sent, and are not acknowledged yet. */
   openBatches: number;
   sentPages: number;
+  /** How long the dirty page scan at its start took. Null if it began without one. */
+  scanUs: number | null;
 }
 
 export class PageRounds {
@@ -69,8 +70,7 @@ export class PageRounds {
   readonly #onFailure: (error: DwcpError) => void;
   #round: Round | null = null;
   #dirtyBytesPerSec = 0;
-  #skippedPages = 0;
-  #firstHoles: PageSet | null = null;
+  #slices: FirstRound | null = null;
   #isScanned = false;
   /** Set once a round or a scan has failed. Its pages may be in no dirty set, so no round may follow. */
   #failure: DwcpError | null = null;
@@ -110,20 +110,16 @@ export class PageRounds {
     const compare = (): void => {
       const compared = attempt(() => {
         if (this.#isClosed) throw this.aborted();
-        const pages = {
-          region: this.#memory.region,
-          firstPage,
-          key: this.holdKey,
-          holes: this.#firstHoles,
-        };
+        const pages = { region: this.#memory.region, firstPage, key: this.holdKey };
         return this.#host.removeEqualPages(pages, hashes, this.#dirty);
       });
       this.#host.later(() => done(compared));
     };
     if (this.#isScanned || this.#isClosed) return compare();
-    const scanned = this.#scan();
-    if (!scanned.ok) return this.#host.later(() => done(scanned));
-    this.#settled((settled) => (settled.ok ? compare() : done(settled)));
+    this.#scan('running', (scanned) => {
+      if (!scanned.ok) return done(scanned);
+      this.#settled((settled) => (settled.ok ? compare() : done(settled)));
+    });
   }
 
   round(done: Completion<RoundReport>): void {
@@ -142,7 +138,7 @@ export class PageRounds {
   progress(): TransferProgress {
     const { baselineBytes: _, pendingPages, ...counters } = this.#sender.counters();
     const remainingBytes = (pendingPages + (this.#round?.slices?.remainingPages ?? 0)) * PAGE_BYTES;
-    const zeroPages = counters.zeroPages + this.#skippedPages;
+    const zeroPages = counters.zeroPages + (this.#slices?.skippedPages ?? 0);
     return { ...counters, zeroPages, remainingBytes, dirtyBytesPerSec: this.#dirtyBytesPerSec };
   }
 
@@ -178,52 +174,54 @@ export class PageRounds {
 
   #begin(done: Completion<RoundReport>, isLast: boolean): void {
     assert(this.#round === null, 'one round at a time');
+    const failure = this.#failure;
+    if (failure !== null) return this.#host.later(() => done(failed(failure)));
     const startedUs = this.#host.nowUs();
-    const begun = attempt(() => {
-      if (this.#failure !== null) throw this.#failure;
-      return isLast ? null : this.#firstRound();
-    });
-    if (!begun.ok) return this.#host.later(() => done(begun));
-    const slices = begun.value;
-    const round = { done, startedUs, isLast, slices, openBatches: 0, sentPages: 0 };
-    if (slices !== null) {
-      this.#round = round;
-      for (let count = 0; count < SLICES_QUEUED; count += 1) this.#sendSlice(round, slices);
-      return;
-    }
-    const scanned = this.#scan();
-    if (!scanned.ok) return this.#host.later(() => done(scanned));
+    const slices = isLast ? null : this.#firstRound();
+    const round: Round = {
+      done,
+      startedUs,
+      isLast,
+      slices,
+      openBatches: 0,
+      sentPages: 0,
+      scanUs: null,
+    };
     this.#round = round;
+    if (slices !== null) return this.#sendSlices(round, slices);
     round.openBatches += 1;
-    if (isLast) return this.#send(round, this.#dirty);
-    this.#sendWhenSettled(round, this.#dirty);
+    this.#scan(isLast ? 'paused' : 'running', (scanned) => {
+      if (!scanned.ok) return this.#failRound(round, scanned.error);
+      if (this.#round !== round) return;
+      round.scanUs = scanned.value.elapsedUs;
+      if (isLast) this.#send(round, this.#dirty);
+      else this.#sendWhenSettled(round, this.#dirty);
+    });
   }
 
   /** Null if tracking has begun already, or if the tracker can only begin with all pages at once. */
   #firstRound(): FirstRound | null {
-    const { host, region, tracker, holes, isPeerEmpty } = this.#memory;
-    if (this.#isScanned || tracker.trackNextSlice === undefined) return null;
-    const slices = new FirstRound({
-      createPageSet: () => host.createPageSet(region.sizeBytes / PAGE_BYTES),
-      trackNextSlice: tracker.trackNextSlice,
-      skippable: () => (isPeerEmpty ? (holes?.() ?? null) : null),
-      nowUs: () => host.nowUs(),
-    });
+    const { host, tracker, isPeerEmpty } = this.#memory;
+    const { trackNextSlice } = tracker;
+    if (this.#isScanned || trackNextSlice === undefined) return null;
     this.#isScanned = true;
-    return slices;
+    this.#slices = new FirstRound({
+      host,
+      pageCount: this.#dirty.pageCount,
+      trackNextSlice: (into, done) =>
+        trackNextSlice(into, isPeerEmpty ? 'skip' : 'read', this.#unlessClosed(done)),
+    });
+    return this.#slices;
   }
 
-  #sendSlice(round: Round, slices: FirstRound): void {
-    const slice = attempt(() => slices.next());
-    if (!slice.ok) {
-      // The batch that is never sent keeps the round from ending before it has failed.
-      round.openBatches += 1;
-      return this.#host.later(() => this.#failRound(round, slice.error));
-    }
-    if (slice.value === null) return;
+  #sendSlices(round: Round, slices: FirstRound): void {
+    if (this.#round !== round || !slices.hasNext || round.openBatches >= SLICES_QUEUED) return;
     round.openBatches += 1;
-    this.#skippedPages += slice.value.skippedPages;
-    this.#sendWhenSettled(round, slice.value.pages);
+    slices.next((pages) => {
+      if (!pages.ok) return this.#failRound(round, pages.error);
+      this.#sendWhenSettled(round, pages.value);
+      this.#sendSlices(round, slices);
+    });
   }
 
   #sendWhenSettled(round: Round, pages: PageSet): void {
@@ -250,43 +248,43 @@ export class PageRounds {
     const round = this.#round;
     if (round === null) return;
     round.openBatches -= 1;
-    if (round.slices !== null) this.#sendSlice(round, round.slices);
-    if (round.openBatches > 0) return;
-    this.#round = null;
-    const { sentPages, isLast, startedUs, slices, done } = round;
-    const elapsedUs = Math.max(1, Math.round(this.#host.nowUs() - startedUs));
-    if (!isLast) {
-      const scanned = this.#scan();
-      if (!scanned.ok) return done(scanned);
+    if (round.slices !== null) this.#sendSlices(round, round.slices);
+    if (round.openBatches === 0) this.#end(round);
+  }
+
+  #end(round: Round): void {
+    const { sentPages, isLast, startedUs, slices, scanUs, done } = round;
+    const roundUs = this.#host.nowUs() - startedUs;
+    const elapsedUs = Math.max(1, Math.round(roundUs - (scanUs ?? 0)));
+    const report = { sentPages, remainingBytes: 0, elapsedUs, stopped: isLast };
+    if (isLast) {
+      this.#round = null;
+      return done(succeeded(report));
     }
-    const remainingBytes = this.#dirty.size() * PAGE_BYTES;
-    const trackedUs = Math.max(1, slices?.trackedUs ?? elapsedUs);
-    if (!isLast) this.#dirtyBytesPerSec = Math.round((remainingBytes / trackedUs) * 1e6);
-    done(succeeded({ sentPages, remainingBytes, elapsedUs, stopped: isLast }));
-  }
-
-  #scan(): Outcome<void> {
-    const isFirst = !this.#isScanned;
-    this.#isScanned = true;
-    const scanned = attempt(() => {
-      this.#memory.tracker.scan(this.#dirty);
-      if (isFirst) this.#skipHoles();
+    this.#scan('running', (scanned) => {
+      if (!scanned.ok) return this.#failRound(round, scanned.error);
+      if (this.#round !== round) return;
+      this.#round = null;
+      const remainingBytes = this.#dirty.size() * PAGE_BYTES;
+      const trackedUs = Math.max(1, slices?.trackedUs ?? roundUs);
+      this.#dirtyBytesPerSec = Math.round((remainingBytes / trackedUs) * 1e6);
+      // The faster scan had fewer pages to protect again, and the last one protects none.
+      const fasterUs = Math.min(scanned.value.elapsedUs, scanUs ?? Infinity);
+      done(succeeded({ ...report, remainingBytes, scanUs: fasterUs }));
     });
-    if (!scanned.ok) this.#failure = scanned.error;
-    return scanned;
   }
 
-  /**
-   * Lists the never-touched pages (holes), and skips sending them if the destination's memory is
-   * all zeros. Write protection is already on, so a later write to a hole appears in the next dirty
-   * scan.
-   */
-  #skipHoles(): void {
-    const holes = this.#memory.holes?.() ?? null;
-    this.#firstHoles = holes;
-    if (holes === null || !this.#memory.isPeerEmpty) return;
-    this.#dirty.exclude(holes);
-    this.#skippedPages = holes.size();
+  #scan(vm: 'running' | 'paused', done: Completion<DirtyScan>): void {
+    this.#isScanned = true;
+    const scanned: Completion<DirtyScan> = (outcome) => {
+      if (!outcome.ok) this.#failure = outcome.error;
+      done(outcome);
+    };
+    this.#memory.tracker.scan(this.#dirty, vm, this.#unlessClosed(scanned));
+  }
+
+  #unlessClosed<T>(done: Completion<T>): Completion<T> {
+    return (outcome) => done(this.#isClosed ? failed(this.aborted()) : outcome);
   }
 
   #failed(error: DwcpError): void {

@@ -62,3 +62,16 @@ export function coded<T>(work: () => T): T {
     });
   }
 }
+
+export type Answer<T> = (error: Error | null, value: T) => void;
+
+/** As `coded`, for native work on another thread. */
+export async function answered<T>(ask: (done: Answer<T>) => void): Promise<T> {
+  const [error, value] = await new Promise<Parameters<Answer<T>>>((resolve) =>
+    coded(() => ask((...answer) => resolve(answer))),
+  );
+  return coded(() => {
+    if (error !== null) throw error;
+    return value;
+  });
+}

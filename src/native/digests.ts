@@ -7,7 +7,7 @@ import {
   PAGE_DIGEST_BYTES,
   type Region,
 } from '../ports/memory.ts';
-import { addon, coded } from './addon.ts';
+import { type Answer, addon, answered, coded } from './addon.ts';
 import { keyBytes } from './memory.ts';
 
 /** A table of digests in native memory. It lives until the handle is garbage-collected. */
@@ -37,7 +37,7 @@ export interface DigestAddon {
     firstPage: number,
     pageCount: number,
     key: Uint8Array | null,
-    done: (error: Error | null, runs: NativeRuns) => void,
+    done: Answer<NativeRuns>,
   ): void;
   readDigestTable(table: DigestTableHandle, firstPage: number, pageCount: number): NativeRuns;
   probeProcessPage(pid: number, address: bigint): void;
@@ -53,14 +53,9 @@ export async function scanDigests(
   pageCount: number,
   key: DigestKey,
 ): Promise<Digests> {
-  const answer = await new Promise<Error | NativeRuns>((resolve) => {
-    const done = (error: Error | null, runs: NativeRuns): void => resolve(error ?? runs);
-    coded(() => addon.scanDigests(memory, firstPage, pageCount, keyBytes(key), done));
-  });
-  return coded(() => {
-    if (answer instanceof Error) throw answer;
-    return runsOf(answer);
-  });
+  return runsOf(
+    await answered((done) => addon.scanDigests(memory, firstPage, pageCount, keyBytes(key), done)),
+  );
 }
 
 export function digestTableOf(handle: DigestTableHandle): DigestTable {

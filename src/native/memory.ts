@@ -1,13 +1,17 @@
 /** Bindings for guest memory: mapped regions, sets of page numbers, and dirty page tracking. */
 import type {
   DigestKey,
+  DirtyScan,
   DirtyTracker,
   DirtyTrackingBackend,
+  Holes,
   KernelTracking,
   PageSet,
   Region,
+  TrackedSlice,
 } from '../ports/memory.ts';
-import { addon, coded } from './addon.ts';
+import { complete } from '../util/promised.ts';
+import { type Answer, addon, answered, coded } from './addon.ts';
 
 /** A memfd that is mapped shared, so any process that gets `fd` sees the same memory. */
 export interface NativeRegion extends Region {
@@ -17,6 +21,8 @@ export interface NativeRegion extends Region {
    * zeros.
    */
   readonly isLost: boolean;
+  /** Its files are all holes. */
+  readonly isEmpty: boolean;
 }
 
 export interface NativePageSet extends PageSet {
@@ -43,6 +49,14 @@ export interface PageKernels {
   appendPage(crc: number, pageCrc: bigint): number;
 }
 
+interface NativeTracker {
+  readonly backend: DirtyTrackingBackend;
+  scan(into: PageSet, isPaused: boolean, done: Answer<DirtyScan>): void;
+  trackNextSlice(into: PageSet, skipsHoles: boolean, done: Answer<TrackedSlice>): void;
+  stop(): void;
+  close(): void;
+}
+
 export interface MemoryAddon {
   readonly PageSet: new (pageCount: number) => NativePageSet;
   readonly DirtyTracker: new (
@@ -50,33 +64,25 @@ export interface MemoryAddon {
     pid: number,
     where: bigint | BigUint64Array,
     region?: Region,
-  ) => Required<DirtyTracker>;
+  ) => NativeTracker;
   createRegion(name: string, sizeBytes: number, hugePageBytes: number): NativeRegion;
   createTransparentRegion(name: string, sizeBytes: number): NativeRegion;
   mapRegion(fd: number, sizeBytes: number, offsetBytes: number): NativeRegion;
   joinRegions(fdsAndSizes: readonly number[], isCoarse: boolean): NativeRegion;
-  addHoles(fd: number, firstPage: number, pageCount: number, set: PageSet): void;
   digestPages(
     region: Region,
     firstPage: number,
     pageCount: number,
-    holes: PageSet | null,
     key: Uint8Array | null,
+    skipsHoles: boolean,
   ): Uint8Array;
-  hashPages(
-    region: Region,
-    firstPage: number,
-    pageCount: number,
-    key: Uint8Array,
-    holes: PageSet | null,
-  ): Uint8Array;
+  hashPages(region: Region, firstPage: number, pageCount: number, key: Uint8Array): Uint8Array;
   removeEqualPages(
     region: Region,
     firstPage: number,
     hashes: Uint8Array,
     key: Uint8Array,
     set: PageSet,
-    holes: PageSet | null,
   ): number;
   fillRegion(region: Region, seed: number, zeroEvery: number): void;
   probeWriteTracking(backend: string): void;
@@ -133,14 +139,6 @@ export function createPageSet(pageCount: number): NativePageSet {
   return coded(() => new addon.PageSet(pageCount));
 }
 
-/**
- * Adds the never-touched pages of the file `fd` to `set`, in which the file's `pageCount` pages
- * start at `firstPage`.
- */
-export function addHoles(fd: number, firstPage: number, pageCount: number, set: PageSet): void {
-  coded(() => addon.addHoles(fd, firstPage, pageCount, set));
-}
-
 export interface CreateTrackerOptions {
   /**
    * `auto` uses the kernel's dirty tracking if this machine has it, and otherwise finds changes by
@@ -155,7 +153,7 @@ export interface CreateTrackerOptions {
 
 export function createTracker(options: CreateTrackerOptions): DirtyTracker {
   const { backend, pid, address, region } = options;
-  return withCodes(coded(() => new addon.DirtyTracker(backend, pid, address, region)));
+  return asPort(coded(() => new addon.DirtyTracker(backend, pid, address, region)));
 }
 
 export interface OutsideOptions {
@@ -191,16 +189,27 @@ export function trackOutside({ pid, ranges, hasOwnTables }: OutsideOptions): Dir
   const backend = hasOwnTables ? 'outside-kvm' : 'outside';
   const tracker = coded(() => new addon.DirtyTracker(backend, pid, where));
   return {
-    ...withCodes(tracker),
-    trackNextSlice: (into) => coded(() => tracker.trackNextSlice(into)),
+    ...asPort(tracker),
+    trackNextSlice: (into, holes, done) =>
+      complete(
+        () =>
+          answered<TrackedSlice>((answer) =>
+            tracker.trackNextSlice(into, holes === 'skip', answer),
+          ),
+        done,
+      ),
     stop: () => tracker.stop(),
   };
 }
 
-function withCodes(tracker: DirtyTracker): DirtyTracker {
+function asPort(tracker: NativeTracker): DirtyTracker {
   return {
     backend: tracker.backend,
-    scan: (into) => coded(() => tracker.scan(into)),
+    scan: (into, vm, done) =>
+      complete(
+        () => answered<DirtyScan>((answer) => tracker.scan(into, vm === 'paused', answer)),
+        done,
+      ),
     close: () => tracker.close(),
   };
 }
@@ -235,18 +244,17 @@ export function keyBytes(key: DigestKey): Uint8Array | null {
   return key === null ? null : Buffer.from(key, 'hex');
 }
 
-/**
- * Returns a little-endian digest of `PAGE_DIGEST_BYTES` for each page's current content. Pages in
- * `holes` count as zeros and are not read, because reading would allocate them.
- */
+/** Returns a little-endian digest of `PAGE_DIGEST_BYTES` for each page's current content. */
 export function digestPages(
   region: Region,
   firstPage: number,
   pageCount: number,
-  holes: PageSet | null = null,
   key: DigestKey = null,
+  holes: Holes = 'read',
 ): Uint8Array {
-  return coded(() => addon.digestPages(region, firstPage, pageCount, holes, keyBytes(key)));
+  return coded(() =>
+    addon.digestPages(region, firstPage, pageCount, keyBytes(key), holes === 'skip'),
+  );
 }
 
 export interface PageHashOptions {
@@ -257,8 +265,6 @@ export interface PageHashOptions {
    * pages.
    */
   readonly key: Uint8Array;
-  /** Pages that count as zeros without being read. */
-  readonly holes?: PageSet | null;
 }
 
 /**
@@ -266,8 +272,8 @@ export interface PageHashOptions {
  * equal pages.
  */
 export function hashPages(options: PageHashOptions, pageCount: number): Uint8Array {
-  const { region, firstPage, key, holes = null } = options;
-  return coded(() => addon.hashPages(region, firstPage, pageCount, key, holes));
+  const { region, firstPage, key } = options;
+  return coded(() => addon.hashPages(region, firstPage, pageCount, key));
 }
 
 /** Removes from `set` the pages that match these hashes, and returns how many they are. */
@@ -276,8 +282,8 @@ export function removeEqualPages(
   hashes: Uint8Array,
   set: PageSet,
 ): number {
-  const { region, firstPage, key, holes = null } = options;
-  return coded(() => addon.removeEqualPages(region, firstPage, hashes, key, set, holes));
+  const { region, firstPage, key } = options;
+  return coded(() => addon.removeEqualPages(region, firstPage, hashes, key, set));
 }
 
 /**

@@ -112,6 +112,8 @@ export interface Guest extends Partial<PostcopyGuest> {
   workload(done: Completion<WorkloadReport | null>): void;
   /** Briefly measures the dirty rate in bytes per second. Absent if `workload` reports it. */
   dirtyRate?(done: Completion<number>): void;
+  /** An estimate of the dirty page scan with which the downtime begins on the direct path. */
+  lastScanMs?(): number;
   /** Fails if the VM cannot be migrated. Runs before the destination is contacted. */
   preflight(options: PreflightOptions, done: Completion<void>): void;
   /**
@@ -292,6 +294,8 @@ export interface RoundReport {
   /** The bytes that are dirty now, or the hypervisor's own estimate. */
   readonly remainingBytes: number;
   readonly elapsedUs: number;
+  /** How long dwcp's own dirty page scan takes, which `elapsedUs` leaves out. The pause has one. */
+  readonly scanUs?: number;
   /** The hypervisor itself paused the VM at the end of this round (QEMU's own switchover). */
   readonly stopped: boolean;
   /**

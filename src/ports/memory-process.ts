@@ -11,8 +11,6 @@ export interface HashedPages {
   readonly region: Region;
   readonly firstPage: number;
   readonly key: Uint8Array;
-  /** Pages that count as zeros and are not read. */
-  readonly holes?: PageSet | null;
 }
 
 /** Native operations on a guest's memory. They fail if the memory region has been closed. */
@@ -22,15 +20,9 @@ export interface PageHost {
   later(run: () => void): void;
   randomBytes(count: number): Uint8Array;
   createPageSet(pageCount: number): PageSet;
-  /** Returns a digest of each page. Pages in `holes` count as zeros and are not read. */
-  digestPages(
-    region: Region,
-    firstPage: number,
-    pageCount: number,
-    holes: PageSet | null,
-    key: DigestKey,
-  ): Uint8Array;
-  /** As `digestPages`, for verification: on other threads, which find the holes themselves. */
+  /** Returns a digest of each page. Here and below, holes count as zeros and are not read. */
+  digestPages(region: Region, firstPage: number, pageCount: number, key: DigestKey): Uint8Array;
+  /** As `digestPages`, for verification: on other threads. */
   scanDigests(
     region: Region,
     firstPage: number,

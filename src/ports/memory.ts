@@ -1,3 +1,5 @@
+import type { Completion } from '../util/errors.ts';
+
 /**
  * An opaque handle to guest memory. The bytes stay in native memory, or in the simulator's model;
  * JavaScript cannot read a guest's pages through it.
@@ -27,24 +29,35 @@ export type DirtyTrackingBackend = KernelTracking | 'rehash';
 /** The back-ends that need kernel support. */
 export type KernelTracking = 'pagemap-scan' | 'soft-dirty';
 
+/** Its work is done on other threads, one call at a time. */
 export interface DirtyTracker {
   readonly backend: DirtyTrackingBackend;
   /**
    * Atomically adds every page written since the last scan to `into` and write-protects it again.
-   * The first scan returns every page. Throws `ERR_DWCP_NATIVE` when the tracked process is gone.
+   * The first scan returns every page. The scan of a paused VM may skip the protection, and a later
+   * scan then returns those pages again. Fails with `ERR_DWCP_NATIVE` when the process is gone.
    */
-  scan(into: PageSet): DirtyScan;
+  scan(into: PageSet, vm: 'running' | 'paused', done: Completion<DirtyScan>): void;
   /**
-   * Starts to track the next slice of the memory, and adds its pages to `into`; adds nothing once
-   * all slices are tracked. A later scan returns these pages only if they were written.
+   * Starts to track the next slice of the memory, and adds its pages to `into`. A later scan returns
+   * these pages only if they were written. A hole that is skipped costs nothing until it is filled.
    */
-  readonly trackNextSlice?: (into: PageSet) => void;
+  readonly trackNextSlice?: (into: PageSet, holes: Holes, done: Completion<TrackedSlice>) => void;
   /**
    * Ends tracking, but leaves it to `close` to lift the write protection. That takes 3 ms for each
-   * GiB, used or not, and no time once the process is gone.
+   * tracked GiB, and no time once the process is gone.
    */
   readonly stop?: () => void;
   close(): void;
+}
+
+/** What to do with the pages that were never touched. Reading one allocates it. */
+export type Holes = 'skip' | 'read';
+
+export interface TrackedSlice {
+  readonly skippedPages: number;
+  /** An estimate of the pages that later slices will add. It is 0 exactly after the last slice. */
+  readonly pagesLeft: number;
 }
 
 export interface DirtyScan {

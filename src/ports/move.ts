@@ -97,7 +97,7 @@ export interface MoveCheck {
   readonly dirtyBytesPerSec: number | null;
   /** The estimated time of all rounds. Null without `bytesPerSec`, or when the rounds would not converge. */
   readonly totalMs: number | null;
-  /** What the VM has now, and would not have in the same way at the destination. */
+  /** What the VM has now, and would not have in the same way at the destination; and a downtime that must exceed its limit. */
   readonly warnings: readonly string[];
   /** Facts about the VM at its destination, such as whether it would get shared RAM. */
   readonly notes?: readonly string[];

@@ -11,6 +11,7 @@ import { createPageSet, createTracker, digestPages, type NativeRegion } from '..
 import type { DirtyTracker, DirtyTrackingBackend } from '../../src/ports/memory.ts';
 import { PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
 import { promised } from '../../src/util/promised.ts';
+import { scanned } from '../util/scanned.ts';
 import { until } from '../util/until.ts';
 
 const MEMORY_BYTES = 32 * 2 ** 20;
@@ -55,33 +56,37 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
   test(`${backend} misses no page that a guest wrote`, { timeout }, () =>
     withTrackedGuest(backend, async ({ guest, region, tracker }) => {
       const dirty = createPageSet(PAGES);
-      assert.equal(tracker.scan(dirty).dirtyPages, PAGES, 'the first scan returns every page');
+      assert.equal(
+        (await scanned(tracker, dirty)).dirtyPages,
+        PAGES,
+        'the first scan returns every page',
+      );
       await promised<void>((done) => guest.pause(done));
       dirty.clear();
-      tracker.scan(dirty);
+      await scanned(tracker, dirty);
       const before = digestPages(region, 0, PAGES);
       await promised<void>((done) => guest.unfence(done));
       await delay(WRITES_FOR_MS);
       await until(() => hasWritten(region, before), 'the guest writes', { everyMs: WRITES_FOR_MS });
       await promised<void>((done) => guest.pause(done));
       dirty.clear();
-      tracker.scan(dirty);
+      await scanned(tracker, dirty);
       const changed = changedPages(before, digestPages(region, 0, PAGES));
       const missed = changed.filter((page) => !dirty.has(page));
       assert.deepEqual(missed, [], 'pages that were written and not found');
       assert.ok(changed.length > 100, `the guest wrote (${changed.length} pages)`);
       dirty.clear();
-      assert.equal(tracker.scan(dirty).dirtyPages, 0, 'a parked guest writes nothing');
+      assert.equal((await scanned(tracker, dirty)).dirtyPages, 0, 'a parked guest writes nothing');
     }),
   );
 
   test(`${backend} loses no write that comes while it scans`, { timeout }, () =>
     withTrackedGuest(backend, async ({ guest, region, tracker }) => {
       const dirty = createPageSet(PAGES);
-      tracker.scan(dirty);
+      await scanned(tracker, dirty);
       await promised<void>((done) => guest.pause(done));
       dirty.clear();
-      tracker.scan(dirty);
+      await scanned(tracker, dirty);
       dirty.clear();
       const before = digestPages(region, 0, PAGES);
       await promised<void>((done) => guest.unfence(done));
@@ -89,11 +94,11 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       // between two scans.
       const endMs = performance.now() + WRITES_FOR_MS;
       while (performance.now() < endMs || !hasWritten(region, before)) {
-        tracker.scan(dirty);
+        await scanned(tracker, dirty);
         await delay(0);
       }
       await promised<void>((done) => guest.pause(done));
-      tracker.scan(dirty);
+      await scanned(tracker, dirty);
       const changed = changedPages(before, digestPages(region, 0, PAGES));
       assert.deepEqual(
         changed.filter((page) => !dirty.has(page)),
@@ -109,9 +114,9 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
   if (backend === 'rehash') return;
   test(`${backend} says so when the process is gone`, { timeout }, () =>
     withTrackedGuest(backend, async ({ guest, tracker }) => {
-      tracker.scan(createPageSet(PAGES));
+      await scanned(tracker, createPageSet(PAGES));
       await promised<void>((done) => guest.kill(done));
-      assert.throws(() => tracker.scan(createPageSet(PAGES)), { code: 'ERR_DWCP_NATIVE' });
+      await assert.rejects(scanned(tracker, createPageSet(PAGES)), { code: 'ERR_DWCP_NATIVE' });
     }),
   );
 }

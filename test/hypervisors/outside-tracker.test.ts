@@ -2,11 +2,13 @@
  * Tracks another process's writes to a shared file. The two steps that avoid disturbing KVM's page
  * tables can be tested without KVM.
  */
+
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { createPageSet, trackOutside } from '../../src/native.ts';
+import { scanned } from '../util/scanned.ts';
 
 const PAGES = 64;
 const needsRoot = process.getuid?.() === 0 ? false : 'tracking another process needs root';
@@ -35,12 +37,12 @@ for (const hasOwnTables of [false, true]) {
     const ranges = [{ address: BigInt((await lines.next()).value), sizeBytes: PAGES * 4096 }];
     const tracker = trackOutside({ pid: writer.pid ?? 0, ranges, hasOwnTables });
     t.after(() => tracker.close());
-    tracker.scan(createPageSet(PAGES));
+    await scanned(tracker, createPageSet(PAGES));
     for (const pages of [[3, 4, 40], [], [3, 40, 63], [0]]) {
       writer.stdin.write(`${pages.join(' ')}\n`);
       await lines.next();
       const found = createPageSet(PAGES);
-      tracker.scan(found);
+      await scanned(tracker, found);
       assert.equal(found.size(), pages.length);
       for (const page of pages) found.add(page);
       assert.equal(found.size(), pages.length, `the pages are ${pages}`);

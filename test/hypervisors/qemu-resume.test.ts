@@ -33,7 +33,7 @@ test('digests that were lost with their link cost only the comparison', () => {
     throw lostLink;
   };
   const arriving = new ArrivingMemory(
-    { holes: () => ram.holes(), region: new SimRegion(ram) } as never,
+    { region: new SimRegion(ram) } as never,
     { transferId: 1, link: { receivePages: () => ({ digestTable }) } } as never,
   );
   const landed = arriving.landedDigests();

@@ -58,7 +58,7 @@ test('files are digested as if every page were read, and their holes stay holes'
   );
   assert.deepEqual(allocated(), before);
   for (const [at, { region, key, first, count }] of scans.entries()) {
-    assert.deepEqual(listDigests(found[at] ?? []), digestPages(region, first, count, null, key));
+    assert.deepEqual(listDigests(found[at] ?? []), digestPages(region, first, count, key));
     // Now that the holes are filled, all threads have work.
     const again = await scanDigests({ region }, first, count, key);
     assert.deepEqual(differences(again, found[at] ?? []), []);
@@ -99,7 +99,7 @@ test("a process's private memory is digested, and its discarded pages are marked
   write(500, new Uint8Array(PAGE_BYTES));
   closeSync(fd);
   // This maps the kernel's page of zeros everywhere else, as QEMU's migration does.
-  const expected = digestPages(region, 0, PAGES, null, DIGEST_KEY);
+  const expected = digestPages(region, 0, PAGES, DIGEST_KEY);
   const memory = { pid: process.pid, address };
   const plain = await scanDigests(memory, 0, PAGES, DIGEST_KEY);
   assert.deepEqual(listDigests(plain), expected);

@@ -1,4 +1,5 @@
 /** The keyed page digest, and the code that uses it without a peer. */
+
 import assert from 'node:assert/strict';
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
@@ -14,6 +15,7 @@ import {
 } from '../../src/native.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
 import { changed, changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
+import { scanned } from '../util/scanned.ts';
 
 const PAGES = 16;
 const keys = fc.uint8Array({ minLength: 16, maxLength: 16 });
@@ -68,18 +70,18 @@ test('a key of another length is refused', () => {
   assert.throws(digest, RangeError);
 });
 
-test('the tracker that hashes every page finds a change that keeps the CRC', (t) => {
+test('the tracker that hashes every page finds a change that keeps the CRC', async (t) => {
   const region = createRegion({ name: 'tracked', sizeBytes: PAGES * PAGE_BYTES });
   t.after(() => region.close());
   fillRegion(region, 1, 4);
   const tracker = createTracker({ backend: 'rehash', pid: process.pid, address: 0n, region });
   t.after(() => tracker.close());
-  tracker.scan(createPageSet(PAGES));
-  fc.assert(
-    fc.property(fc.nat(PAGES - 1), hiddenChanges, (page, change) => {
+  await scanned(tracker, createPageSet(PAGES));
+  await fc.assert(
+    fc.asyncProperty(fc.nat(PAGES - 1), hiddenChanges, async (page, change) => {
       changeInFile(region.fd, page, change);
       const dirty = createPageSet(PAGES);
-      tracker.scan(dirty);
+      await scanned(tracker, dirty);
       assert.deepEqual([dirty.size(), dirty.has(page)], [1, true]);
     }),
   );
@@ -100,7 +102,7 @@ test('the digests of a disk image show a change that keeps the CRC', async (t) =
       const before = await digests();
       changeInFile(file.fd, page, change);
       assert.notDeepEqual(await digests(), before);
-      assert.deepEqual(await digests(), digestPages(file, 0, PAGES, null, DIGEST_KEY));
+      assert.deepEqual(await digests(), digestPages(file, 0, PAGES, DIGEST_KEY));
     }),
     { numRuns: 30 },
   );

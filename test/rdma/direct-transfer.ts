@@ -72,7 +72,7 @@ export class DirectTransfer {
   assertEqual(pages: number = this.from.sizeBytes / PAGE_BYTES): void {
     const source = Buffer.from(digestPages(this.from, 0, pages));
     assert.ok(source.equals(digestPages(this.to, 0, pages)), 'memory differs');
-    const keyed = Buffer.from(digestPages(this.from, 0, pages, null, DIGEST_KEY));
+    const keyed = Buffer.from(digestPages(this.from, 0, pages, DIGEST_KEY));
     assert.ok(keyed.equals(listDigests(this.receiver.digestTable()(0, pages))), 'digests differ');
   }
 

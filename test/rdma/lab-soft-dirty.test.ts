@@ -1,4 +1,5 @@
 /** In the lab's guest, whose kernel is older than PAGEMAP_SCAN and has soft-dirty bits. */
+
 import assert from 'node:assert/strict';
 import { closeSync, openSync, readSync } from 'node:fs';
 import { test } from 'node:test';
@@ -17,6 +18,7 @@ import {
   dirtyTrackerConformance,
   withTrackedGuest,
 } from '../conformance/dirty-tracker.ts';
+import { scanned } from '../util/scanned.ts';
 
 const timeout = 120_000;
 
@@ -38,36 +40,36 @@ test('a page that the guest has not mapped is found by what it holds', { timeout
   withTrackedGuest('soft-dirty', async ({ guest, region, tracker }) => {
     await promised<void>((done) => guest.pause(done));
     const pageCount = region.sizeBytes / region.pageBytes;
-    tracker.scan(createPageSet(pageCount));
+    await scanned(tracker, createPageSet(pageCount));
     const unmapped = unmappedPages(guest.process.pid, Number(guest.process.address), pageCount);
     assert.ok(unmapped.length > 100, `${unmapped.length} pages have no bit`);
     const before = digestPages(region, 0, pageCount);
     // Write through our own mapping, which sets no soft-dirty bit in the guest's.
     fillRegion(region, 1, 0);
     const dirty = createPageSet(pageCount);
-    tracker.scan(dirty);
+    await scanned(tracker, dirty);
     const changed = new Set(changedPages(before, digestPages(region, 0, pageCount)));
     assert.deepEqual(
       unmapped.filter((page) => !(changed.has(page) && dirty.has(page))),
       [],
     );
-    assert.equal(tracker.scan(createPageSet(pageCount)).dirtyPages, 0);
+    assert.equal((await scanned(tracker, createPageSet(pageCount))).dirtyPages, 0);
   }),
 );
 
 test('a scan leaves a stopped process stopped and a running one running', { timeout }, () =>
   withTrackedGuest('soft-dirty', async ({ guest, region, tracker }) => {
     const found = createPageSet(region.sizeBytes / region.pageBytes);
-    tracker.scan(found);
+    await scanned(tracker, found);
     const operations = async () =>
       (await promised<{ operations: number } | null>((done) => guest.workload(done)))?.operations;
     const before = (await operations()) ?? 0;
     while (((await operations()) ?? 0) === before);
     await promised<void>((done) => freeze(guest.reference, done));
-    tracker.scan(found);
+    await scanned(tracker, found);
     assert.ok(allThreadsStopped(guest.reference), 'what was frozen runs after a scan');
     found.clear();
-    assert.equal(tracker.scan(found).dirtyPages, 0, 'a frozen guest writes nothing');
+    assert.equal((await scanned(tracker, found)).dirtyPages, 0, 'a frozen guest writes nothing');
   }),
 );
 

@@ -298,7 +298,7 @@ class World {
     const counters = await this.#send(pages);
     const expected = Buffer.from(digestPages(this.#from, 0, 2048));
     assert.ok(expected.equals(digestPages(this.#to, 0, 2048)), 'memory differs');
-    const keyed = Buffer.from(digestPages(this.#from, 0, 2048, null, DIGEST_KEY));
+    const keyed = Buffer.from(digestPages(this.#from, 0, 2048, DIGEST_KEY));
     assert.ok(keyed.equals(listDigests(this.#receiver.digestTable()(0, 2048))), 'digests differ');
     return counters;
   }

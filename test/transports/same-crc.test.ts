@@ -59,7 +59,7 @@ async function openTransfer(t: TestContext, setting: Setting) {
   };
   const assertEqual = () => {
     assert.ok(bytesOf(from).equals(bytesOf(to)), 'memory differs');
-    const expected = digestPages(from, 0, PAGES, null, digestKey);
+    const expected = digestPages(from, 0, PAGES, digestKey);
     assert.ok(
       Buffer.from(expected).equals(listDigests(receiver.digestTable()(0, PAGES))),
       'digests differ',

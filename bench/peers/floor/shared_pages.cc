@@ -52,7 +52,7 @@ class Shared final : public Pages {
     next_ = 0;
     // Tracking begins slice by slice, so that what the guest writes before then is sent only once.
     if (phase_ == Phase::kFirstRound && pages_taken_ < pending_.page_count())
-      return tracker_->TrackNextSlice(&pending_);
+      return (void)tracker_->TrackNextSlice(&pending_, false);
     after_ = batches_;
     if (phase_ == Phase::kPausing) Hear();
     const uint64_t written = tracker_ ? tracker_->Scan(&pending_) : 0;

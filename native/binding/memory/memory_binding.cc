@@ -1,7 +1,9 @@
 #include "binding/memory/memory_binding.h"
 
+#include <algorithm>
 #include <cstring>
 #include <string>
+#include <vector>
 
 #include "binding/memory/digest_binding.h"
 #include "binding/memory/digest_key.h"
@@ -12,7 +14,6 @@
 #include "memory/huge_region.h"
 #include "memory/page_hash.h"
 #include "memory/page_kernels.h"
-#include "memory/tracking/file_holes.h"
 #include "memory/tracking/tracking_probe.h"
 
 namespace dwcp {
@@ -76,35 +77,28 @@ struct PageRange {
   double count;
 };
 
-// JavaScript function addHoles(fd, firstPage, pageCount, set): adds the pages that are holes in the
-// sparse file `fd` to `set`.
-void AddFileHoles(const Napi::CallbackInfo& info) {
-  WithNativeErrors(info.Env(), [&] {
-    AddHoles(info[0].As<Napi::Number>(), info[1].As<Napi::Number>().Int64Value(),
-             info[2].As<Napi::Number>().Int64Value(), &PageSetWrap::From(info[3]).set());
-  });
-}
-
-// JavaScript function digestPages(region, firstPage, pageCount, holes, key): returns a 64-bit
-// digest of each page. Pages in the set `holes` count as zeros. `holes` and `key` may be null.
+// JavaScript function digestPages(region, firstPage, pageCount, key, skipsHoles): returns a 64-bit
+// digest of each page. `key` may be null.
 Napi::Value DigestPages(const Napi::CallbackInfo& info) {
-  const auto region = RegionWrap::From(info[0]).region();
-  const PageRange range(info, *region);
-  const auto first = static_cast<uint64_t>(range.first);
-  const auto count = static_cast<size_t>(range.count);
-  Napi::Uint8Array digests = Napi::Uint8Array::New(info.Env(), count * sizeof(PageDigest));
-  const PageSet* holes = info[3].IsNull() ? nullptr : &PageSetWrap::From(info[3]).set();
-  if (holes != nullptr && holes->page_count() != region->page_count()) {
-    throw Napi::RangeError::New(info.Env(), "the set of holes and the region differ in size");
-  }
-  const PageDigester digester = DigesterOf(info[4]);
-  for (size_t i = 0; i < count; i++) {
-    const bool is_hole = holes != nullptr && holes->Has(first + i);
-    const PageDigest digest =
-        is_hole ? digester.of_zeros() : digester.Digest(region->page(first + i));
-    std::memcpy(digests.Data() + i * sizeof digest, &digest, sizeof digest);
-  }
-  return digests;
+  return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
+    const auto region = RegionWrap::From(info[0]).region();
+    const PageRange range(info, *region);
+    const auto first = static_cast<uint64_t>(range.first);
+    const auto count = static_cast<size_t>(range.count);
+    const PageDigester digester = DigesterOf(info[3]);
+    std::vector<PageDigest> digests(count, digester.of_zeros());
+    const auto digest = [&](uint64_t page) {
+      digests[page - first] = digester.Digest(region->page(page));
+    };
+    if (info[4].ToBoolean()) {
+      region->ForEachDataPage(first, first + count, digest);
+    } else {
+      for (uint64_t page = first; page < first + count; page++) digest(page);
+    }
+    Napi::Uint8Array bytes = Napi::Uint8Array::New(info.Env(), count * sizeof(PageDigest));
+    std::copy_n(reinterpret_cast<uint8_t*>(digests.data()), bytes.ByteLength(), bytes.Data());
+    return bytes;
+  });
 }
 
 PageHasher HasherOf(const Napi::Value& value) {
@@ -115,35 +109,32 @@ PageHasher HasherOf(const Napi::Value& value) {
   return PageHasher(key.Data());
 }
 
-// Reading a file hole through a mapping would allocate it, so a static zero page is used instead.
-const uint8_t* PageOrZeros(const Region& region, uint64_t page, const PageSet* holes) {
-  const bool is_hole = holes != nullptr && page < holes->page_count() && holes->Has(page);
-  return is_hole ? kZeroPage : region.page(page);
+// Writes the hash of each page to `hashes`. Holes are not read.
+void HashRange(const Region& region, uint64_t first, size_t count, PageHasher hasher,
+               uint8_t* hashes) {
+  uint8_t of_zeros[kPageHashBytes];
+  hasher.Hash(kZeroPage, of_zeros);
+  for (size_t i = 0; i < count; i++)
+    std::memcpy(hashes + i * kPageHashBytes, of_zeros, kPageHashBytes);
+  region.ForEachDataPage(first, first + count, [&](uint64_t page) {
+    hasher.Hash(region.page(page), hashes + (page - first) * kPageHashBytes);
+  });
 }
 
-const PageSet* HolesOf(const Napi::Value& value) {
-  return value.IsNull() ? nullptr : &PageSetWrap::From(value).set();
-}
-
-// JavaScript function hashPages(region, firstPage, pageCount, key, holes): returns a 16-byte keyed
-// hash of each page. Pages in the set `holes` count as zeros.
+// JavaScript function hashPages(region, firstPage, pageCount, key): returns a 16-byte keyed hash of
+// each page.
 Napi::Value HashPages(const Napi::CallbackInfo& info) {
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     const auto region = RegionWrap::From(info[0]).region();
     const PageRange range(info, *region);
-    PageHasher hasher = HasherOf(info[3]);
-    const PageSet* holes = HolesOf(info[4]);
-    const auto first = static_cast<uint64_t>(range.first);
     const auto count = static_cast<size_t>(range.count);
     Napi::Uint8Array hashes = Napi::Uint8Array::New(info.Env(), count * kPageHashBytes);
-    for (size_t i = 0; i < count; i++) {
-      hasher.Hash(PageOrZeros(*region, first + i, holes), hashes.Data() + i * kPageHashBytes);
-    }
+    HashRange(*region, static_cast<uint64_t>(range.first), count, HasherOf(info[3]), hashes.Data());
     return hashes;
   });
 }
 
-// removeEqualPages(region, firstPage, hashes, key, set, holes): removes from `set` each page whose
+// removeEqualPages(region, firstPage, hashes, key, set): removes from `set` each page whose
 // hash equals its entry in `hashes`. Returns the number of pages removed.
 Napi::Value RemoveEqualPages(const Napi::CallbackInfo& info) {
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
@@ -156,16 +147,13 @@ Napi::Value RemoveEqualPages(const Napi::CallbackInfo& info) {
         hashes.ByteLength() % kPageHashBytes != 0 || set.page_count() != region->page_count()) {
       throw Napi::RangeError::New(info.Env(), "the hashes or the page set do not fit the region");
     }
-    PageHasher hasher = HasherOf(info[3]);
     const auto first = static_cast<uint64_t>(first_page);
-    const PageSet* holes = HolesOf(info[5]);
+    std::vector<uint8_t> own(hashes.ByteLength());
+    HashRange(*region, first, count, HasherOf(info[3]), own.data());
     uint32_t equal = 0;
     for (uint64_t page = set.Next(first); page < first + count; page = set.Next(page + 1)) {
-      uint8_t own[kPageHashBytes];
-      hasher.Hash(PageOrZeros(*region, page, holes), own);
-      if (std::memcmp(own, hashes.Data() + (page - first) * kPageHashBytes, kPageHashBytes) != 0) {
-        continue;
-      }
+      const size_t at = (page - first) * kPageHashBytes;
+      if (std::memcmp(&own[at], hashes.Data() + at, kPageHashBytes) != 0) continue;
       set.Remove(page);
       equal++;
     }
@@ -272,7 +260,6 @@ void RegisterMemory(Napi::Env env, Napi::Object exports) {
   exports.Set("hashPages", Napi::Function::New<HashPages>(env));
   exports.Set("removeEqualPages", Napi::Function::New<RemoveEqualPages>(env));
   exports.Set("digestPages", Napi::Function::New<DigestPages>(env));
-  exports.Set("addHoles", Napi::Function::New<AddFileHoles>(env));
   exports.Set("probeWriteTracking", Napi::Function::New<TryWriteTracking>(env));
   exports.Set("fillRegion", Napi::Function::New<FillRegion>(env));
 

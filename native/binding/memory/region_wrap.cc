@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "binding/native_error.h"
+
 namespace dwcp {
 
 namespace {
@@ -18,6 +20,7 @@ void RegionWrap::Register(Napi::Env env, Napi::Object exports) {
                    InstanceAccessor<&RegionWrap::PageBytes>("pageBytes", napi_enumerable),
                    InstanceAccessor<&RegionWrap::Fd>("fd", napi_enumerable),
                    InstanceAccessor<&RegionWrap::IsLost>("isLost"),
+                   InstanceAccessor<&RegionWrap::IsEmpty>("isEmpty"),
                    InstanceMethod<&RegionWrap::Close>("close")});
   constructor = Napi::Persistent(type);
   constructor.SuppressDestruct();
@@ -69,6 +72,12 @@ Napi::Value RegionWrap::Fd(const Napi::CallbackInfo& info) {
 
 Napi::Value RegionWrap::IsLost(const Napi::CallbackInfo& info) {
   return Napi::Boolean::New(info.Env(), region_ != nullptr && region_->lost());
+}
+
+Napi::Value RegionWrap::IsEmpty(const Napi::CallbackInfo& info) {
+  return WithNativeErrors(info.Env(), [&] {
+    return Napi::Boolean::New(info.Env(), region()->NextData(0) == region()->page_count());
+  });
 }
 
 void RegionWrap::Close(const Napi::CallbackInfo&) { region_.reset(); }

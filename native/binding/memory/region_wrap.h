@@ -28,6 +28,7 @@ class RegionWrap : public Napi::ObjectWrap<RegionWrap> {
   Napi::Value PageBytes(const Napi::CallbackInfo& info);
   Napi::Value Fd(const Napi::CallbackInfo& info);
   Napi::Value IsLost(const Napi::CallbackInfo& info);
+  Napi::Value IsEmpty(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
 
   std::shared_ptr<Region> region_;

@@ -1,15 +1,32 @@
 #include "binding/memory/tracker_wrap.h"
 
 #include <chrono>
+#include <future>
+#include <map>
 #include <string>
 #include <system_error>
 
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
+#include "binding/own_thread.h"
 
 namespace dwcp {
 namespace {
+
+// Lifting the protection takes 3 ms for each GiB.
+constexpr uint64_t kEndAtOnceBytesMax = uint64_t{2} << 30;
+
+// The trackers that are ending on other threads, by process. A process can have only one tracker.
+thread_local std::map<pid_t, std::shared_future<void>> endings;
+
+void AwaitEnding(pid_t pid) {
+  for (auto at = endings.begin(); at != endings.end();) {
+    if (at->first == pid) at->second.wait();
+    const bool is_over = at->second.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
+    at = is_over ? endings.erase(at) : std::next(at);
+  }
+}
 
 // With "auto", tries the backends from best to worst. The last one, rehashing, always works.
 std::unique_ptr<DirtyTracker> MakeTracker(const std::string& backend, pid_t pid, uint64_t address,
@@ -55,67 +72,97 @@ void TrackerWrap::Register(Napi::Env env, Napi::Object exports) {
                            InstanceMethod<&TrackerWrap::Close>("close")}));
 }
 
-TrackerWrap::TrackerWrap(const Napi::CallbackInfo& info) : Napi::ObjectWrap<TrackerWrap>(info) {
+TrackerWrap::TrackerWrap(const Napi::CallbackInfo& info)
+    : Napi::ObjectWrap<TrackerWrap>(info), pid_(info[1].As<Napi::Number>()) {
   const std::string backend = info[0].As<Napi::String>();
-  const pid_t pid = info[1].As<Napi::Number>();
-  if (backend == "outside" || backend == "outside-kvm") {
-    const std::vector<SharedMapping> mappings = MappingsIn(info[2]);
-    WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-      tracker_ = MakeOutsideTracker(pid, mappings, backend == "outside-kvm");
-      return info.Env().Undefined();
-    });
-    return;
-  }
-  bool lossless = false;
-  const uint64_t address = info[2].As<Napi::BigInt>().Uint64Value(&lossless);
-  const auto region = RegionWrap::From(info[3]).region();
-  WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    tracker_ = MakeTracker(backend, pid, address, region);
-    return info.Env().Undefined();
+  AwaitEnding(pid_);
+  shared_->tracker = WithNativeErrors(info.Env(), [&] {
+    if (backend == "outside" || backend == "outside-kvm") {
+      const std::vector<SharedMapping> mappings = MappingsIn(info[2]);
+      for (const SharedMapping& mapping : mappings) size_bytes_ += mapping.range.size_bytes;
+      return MakeOutsideTracker(pid_, mappings, backend == "outside-kvm");
+    }
+    bool lossless = false;
+    const uint64_t address = info[2].As<Napi::BigInt>().Uint64Value(&lossless);
+    return MakeTracker(backend, pid_, address, RegionWrap::From(info[3]).region());
   });
-}
-
-DirtyTracker& TrackerWrap::Tracker(const Napi::CallbackInfo& info) const {
-  if (!tracker_) throw Napi::Error::New(info.Env(), "the dirty tracker is closed");
-  return *tracker_;
+  backend_ = shared_->tracker->backend();
+  waits_for_process_ = shared_->tracker->WaitsForProcess();
 }
 
 Napi::Value TrackerWrap::Backend(const Napi::CallbackInfo& info) {
-  return Napi::String::New(info.Env(), Tracker(info).backend());
+  return Napi::String::New(info.Env(), backend_);
 }
 
-Napi::Value TrackerWrap::Scan(const Napi::CallbackInfo& info) {
-  PageSet& into = PageSetWrap::From(info[0]).set();
-  return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    const auto started = std::chrono::steady_clock::now();
-    const uint64_t pages = Tracker(info).Scan(&into);
-    const auto elapsed = std::chrono::steady_clock::now() - started;
-    Napi::Object scan = Napi::Object::New(info.Env());
-    scan["dirtyPages"] = Napi::Number::New(info.Env(), static_cast<double>(pages));
-    scan["elapsedUs"] = Napi::Number::New(
-        info.Env(), static_cast<double>(
-                        std::chrono::duration_cast<std::chrono::microseconds>(elapsed).count()));
-    return scan;
+void TrackerWrap::Scan(const Napi::CallbackInfo& info) {
+  const bool is_paused = info[1].ToBoolean();
+  Start(info, [is_paused](DirtyTracker& tracker, PageSet* pages, Result* result) {
+    result->dirty_pages = is_paused ? tracker.ScanPaused(pages) : tracker.Scan(pages);
   });
 }
 
-Napi::Value TrackerWrap::TrackNextSlice(const Napi::CallbackInfo& info) {
-  PageSet& into = PageSetWrap::From(info[0]).set();
-  return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    Tracker(info).TrackNextSlice(&into);
-    return info.Env().Undefined();
+void TrackerWrap::TrackNextSlice(const Napi::CallbackInfo& info) {
+  const bool skips_holes = info[1].ToBoolean();
+  Start(info, [skips_holes](DirtyTracker& tracker, PageSet* pages, Result* result) {
+    result->slice = tracker.TrackNextSlice(pages, skips_holes);
+  });
+}
+
+void TrackerWrap::Start(const Napi::CallbackInfo& info, Work work) {
+  const auto pages = std::make_shared<PageSet>(PageSetWrap::From(info[0]).set().page_count());
+  const auto result = std::make_shared<Result>();
+  std::function<void()> run = [shared = shared_, work = std::move(work), pages, result] {
+    const std::lock_guard<std::mutex> lock(shared->mutex);
+    if (shared->is_stopped) {
+      throw std::system_error(ECANCELED, std::generic_category(), "the dirty tracker is closed");
+    }
+    const auto started = std::chrono::steady_clock::now();
+    work(*shared->tracker, pages.get(), result.get());
+    const auto elapsed = std::chrono::steady_clock::now() - started;
+    result->elapsed_us = std::chrono::duration_cast<std::chrono::microseconds>(elapsed).count();
+  };
+  if (waits_for_process_) {
+    const auto outcome = std::async(std::launch::deferred, run).share();
+    outcome.wait();
+    run = [outcome] { outcome.get(); };
+  }
+  const auto into = std::make_shared<Napi::ObjectReference>(Napi::Persistent(info[0].ToObject()));
+  RunOnOwnThread("dwcp-scan", info[2], std::move(run), [into, pages, result](Napi::Env env) {
+    PageSetWrap::From(into->Value()).set().Union(*pages);
+    Napi::Object answer = Napi::Object::New(env);
+    answer["dirtyPages"] = static_cast<double>(result->dirty_pages);
+    answer["elapsedUs"] = result->elapsed_us;
+    answer["skippedPages"] = static_cast<double>(result->slice.skipped_pages);
+    answer["pagesLeft"] = static_cast<double>(result->slice.pages_left);
+    return answer;
   });
 }
 
 void TrackerWrap::Stop(const Napi::CallbackInfo&) {
-  if (tracker_ == nullptr) return;
-  tracker_->Stop();
-  stopped_ = std::move(tracker_);
+  End([](std::unique_ptr<DirtyTracker>* tracker) { (*tracker)->Stop(); });
 }
 
 void TrackerWrap::Close(const Napi::CallbackInfo&) {
-  tracker_.reset();
-  stopped_.reset();
+  End([](std::unique_ptr<DirtyTracker>* tracker) { tracker->reset(); });
+}
+
+// Ends a large tracker, or one that is scanning, on another thread.
+void TrackerWrap::End(void (*end)(std::unique_ptr<DirtyTracker>*)) {
+  const auto finish = [shared = shared_, end] {
+    shared->is_stopped = true;
+    if (shared->tracker != nullptr) end(&shared->tracker);
+  };
+  if (size_bytes_ <= kEndAtOnceBytesMax) {
+    const std::unique_lock<std::mutex> lock(shared_->mutex, std::try_to_lock);
+    if (lock.owns_lock()) return finish();
+  }
+  std::shared_future<void>& ending = endings[pid_];
+  ending = std::async(std::launch::async | std::launch::deferred,
+                      [shared = shared_, finish, earlier = ending] {
+                        if (earlier.valid()) earlier.wait();
+                        const std::lock_guard<std::mutex> lock(shared->mutex);
+                        finish();
+                      });
 }
 
 }  // namespace dwcp

@@ -2,7 +2,9 @@
 #pragma once
 #include <napi.h>
 
+#include <functional>
 #include <memory>
+#include <mutex>
 
 #include "memory/tracking/dirty_tracker.h"
 
@@ -17,15 +19,33 @@ class TrackerWrap : public Napi::ObjectWrap<TrackerWrap> {
   explicit TrackerWrap(const Napi::CallbackInfo& info);
 
  private:
+  // What the threads of scans share with this object.
+  struct Shared {
+    std::mutex mutex;
+    std::unique_ptr<DirtyTracker> tracker;
+    bool is_stopped = false;
+  };
+  struct Result {
+    DirtyTracker::Slice slice;
+    uint64_t dirty_pages = 0;
+    double elapsed_us = 0;
+  };
+  using Work = std::function<void(DirtyTracker&, PageSet*, Result*)>;
+
   Napi::Value Backend(const Napi::CallbackInfo& info);
-  Napi::Value Scan(const Napi::CallbackInfo& info);
-  Napi::Value TrackNextSlice(const Napi::CallbackInfo& info);
+  // These take (into, flag, done), and work on another thread.
+  void Scan(const Napi::CallbackInfo& info);
+  void TrackNextSlice(const Napi::CallbackInfo& info);
+  void Start(const Napi::CallbackInfo& info, Work work);
   void Stop(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
-  DirtyTracker& Tracker(const Napi::CallbackInfo& info) const;
+  void End(void (*end)(std::unique_ptr<DirtyTracker>*));
 
-  std::unique_ptr<DirtyTracker> tracker_;
-  std::unique_ptr<DirtyTracker> stopped_;
+  const std::shared_ptr<Shared> shared_ = std::make_shared<Shared>();
+  pid_t pid_;
+  const char* backend_;
+  bool waits_for_process_;
+  uint64_t size_bytes_ = 0;
 };
 
 }  // namespace dwcp

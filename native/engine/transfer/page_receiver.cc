@@ -22,7 +22,7 @@ PageReceiver::PageReceiver(Link* link, int handle, TransferName name, uint64_t w
     : Receiver(link, handle, name, window_bytes, region->page_count()),
       region_(std::move(region)),
       digester_(std::move(digester)),
-      digests_(region_->page_count()),
+      digests_(region_->page_count(), digester_),
       owed_(region_->page_count()),
       news_(region_->page_count()) {}
 
@@ -67,6 +67,12 @@ uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool 
                                const uint8_t* source) {
   uint32_t admitted = 0;
   std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
+  static_assert(kStripePages == ReceiveCore::kBlockPages, "one lock covers a block");
+  if (zero && end - first == kStripePages && core_.AdmitBlock(first, seq)) {
+    for (uint64_t page = first; page < end; page++) owed_.Landed(page, seq);
+    ClearRun(first, end);
+    return kStripePages;
+  }
   for (uint64_t page = first; page < end; page++) {
     const uint64_t start = page;
     while (page < end && Admit(page, seq)) page++;

@@ -10,13 +10,13 @@ namespace {
 class PagemapTracker : public DirtyTracker {
  public:
   PagemapTracker(pid_t pid, uint64_t address, const std::shared_ptr<Region>& region)
-      : written_(pid, address, region->size_bytes()), page_count_(region->page_count()) {}
+      : written_(pid, address), page_count_(region->page_count()) {}
 
   const char* backend() const override { return "pagemap-scan"; }
 
   uint64_t Scan(PageSet* into) override {
     const uint64_t written =
-        written_.Scan(WrittenPages::Then::kProtect,
+        written_.Scan(0, page_count_, WrittenPages::Then::kProtect,
                       [into](uint64_t first, uint64_t count) { into->AddRange(first, count); });
     if (!is_first_) return written;
     is_first_ = false;

@@ -27,9 +27,21 @@ class DirtyTracker {
   // adds every page. A concurrent write appears in this scan or in the next scan. Throws
   // std::system_error when the process is gone.
   virtual uint64_t Scan(PageSet* into) = 0;
+  // As Scan, for a process that is paused. It may save time by reporting the same pages again in a
+  // later scan.
+  virtual uint64_t ScanPaused(PageSet* into) { return Scan(into); }
+  struct Slice {
+    uint64_t skipped_pages = 0;
+    // An estimate of what later slices will add. It is 0 exactly after the last slice.
+    uint64_t pages_left = 0;
+  };
   // Does the first scan's work for the next slice of the memory alone, so that later scans add its
-  // pages only if they were written. Adds nothing after the last slice, or without slices.
-  virtual void TrackNextSlice(PageSet* /*into*/) {}
+  // pages only if they were written. With `skips_holes`, a hole is added only once it is filled.
+  // Adds nothing after the last slice, or without slices.
+  virtual Slice TrackNextSlice(PageSet* /*into*/, bool /*skips_holes*/) { return {}; }
+  // A scan that waits for the tracked process must not run beside Node's event loop, which waits
+  // for its children too and would take the news of their stop.
+  virtual bool WaitsForProcess() const { return false; }
   // Lets go of the memory, but leaves the process write-protected until the tracker is destroyed.
   // No other call may follow.
   virtual void Stop() {}

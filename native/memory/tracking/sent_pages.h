@@ -13,7 +13,8 @@ class SentPages {
   // Uses the transfer's digests, unless they are plain CRCs, which cannot prove that a page is
   // unchanged.
   SentPages(uint64_t page_count, const PageDigester& digester)
-      : digester_(digester.keyed() ? digester : PageDigester::Random()), digests_(page_count) {}
+      : digester_(digester.keyed() ? digester : PageDigester::Random()),
+        digests_(page_count, digester_) {}
 
   // True if the guest's page still has the content that was last sent. If the guest writes to it
   // during the call, either result is safe, because the next dirty page scan reports that write.

@@ -60,6 +60,7 @@ class SoftDirtyTracker : public DirtyTracker {
     Hold();
   }
 
+  bool WaitsForProcess() const override { return true; }
   const char* backend() const override { return "soft-dirty"; }
 
   uint64_t Scan(PageSet* into) override {

@@ -5,9 +5,8 @@
 
 #include <cstdint>
 #include <functional>
-#include <vector>
 
-#include "memory/tracking/pagemap_scan.h"
+#include "memory/tracking/descriptor.h"
 
 namespace dwcp {
 
@@ -18,35 +17,28 @@ class WrittenPages {
 
   // Throws std::system_error: ENOTTY or EINVAL if the kernel lacks PAGEMAP_SCAN, EPERM if no
   // userfaultfd watches the mapping.
-  WrittenPages(pid_t pid, uint64_t address, uint64_t size_bytes);
-  ~WrittenPages();
-  WrittenPages(const WrittenPages&) = delete;
-  WrittenPages& operator=(const WrittenPages&) = delete;
+  WrittenPages(pid_t pid, uint64_t address);
 
-  // Returns the number of written pages. Page numbers count from the start of the mapping.
-  uint64_t Scan(Then then, const Found& found);
+  // These look at the pages from `first` to before `end`, which count from the start of the
+  // mapping, and return how many they have reported. Several threads may call them at once.
+  uint64_t Scan(uint64_t first, uint64_t end, Then then, const Found& found) const;
   // Reports the pages that are neither mapped nor protected.
-  uint64_t ScanUnmapped(const Found& found);
+  uint64_t ScanUnmapped(uint64_t first, uint64_t end, const Found& found) const;
   // Reports the unmapped pages that Scan misses on some kernels: those whose whole page table or
   // huge page is gone. It looks at one page per table, and so is much faster than ScanUnmapped.
-  uint64_t ScanMissingTables(const Found& found);
+  uint64_t ScanMissingTables(uint64_t first, uint64_t end, const Found& found) const;
 
  private:
-  using Range = pagemap::Range;
-
   struct Look {
     uint64_t flags;
     uint64_t inverted;
     uint64_t mask;
   };
 
-  int Ask(uint64_t* start, uint64_t end, const Look& look);
-  uint64_t ScanFor(const Look& look, uint64_t start, uint64_t end, const Found& found);
+  uint64_t ScanFor(const Look& look, uint64_t first, uint64_t end, const Found& found) const;
 
   uint64_t address_;
-  uint64_t size_bytes_;
-  std::vector<Range> ranges_;
-  int fd_ = -1;
+  Descriptor pagemap_;
 };
 
 }  // namespace dwcp

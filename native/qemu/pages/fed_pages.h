@@ -13,7 +13,7 @@ namespace dwcp::qemu {
 class FedPages {
  public:
   FedPages(PageDigester digester, uint64_t page_count)
-      : digester_(std::move(digester)), digests_(page_count) {}
+      : digester_(std::move(digester)), digests_(page_count, digester_) {}
 
   uint64_t page_count() const { return digests_.size(); }
   void Note(uint64_t page, const uint8_t* bytes) { digests_.Set(page, digester_.Digest(bytes)); }

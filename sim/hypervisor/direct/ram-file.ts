@@ -43,7 +43,7 @@ export class SimRamFile extends SimMemory {
     this.untrackedPages.add(page);
   }
 
-  holes(): SimPageSet {
+  override holes(): SimPageSet {
     const holes = new SimPageSet(this.pageCount);
     for (const [page, touched] of this.#touched.entries()) if (touched === 0) holes.add(page);
     return holes;

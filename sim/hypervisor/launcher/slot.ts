@@ -127,7 +127,7 @@ export class SimSlot implements DestinationSlot {
     world.sometimes('a VM with a disk kept its pages after an agent died', hasPages && hasDisks);
     this.#isEarly = this.#started.length === 0;
     const host = simPageHost(this.#guests, () => this.#qemu());
-    return { host, holes: () => ram.holes(), region: new SimRegion(ram) };
+    return { host, region: new SimRegion(ram) };
   }
 
   openFeeder(options: FeederOptions): Feeder {

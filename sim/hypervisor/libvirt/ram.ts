@@ -38,13 +38,13 @@ export function simDomainRam(machine: LibvirtMachine): DomainRam {
       const qemu = machine.qemu(pid);
       const ram = ramOf(qemu);
       const region = new SimRegion(ram, () => qemu.catchUp());
-      return { region, tracker: trackWritesInSlices(qemu), holes: () => ram.holes() };
+      return { region, tracker: trackWritesInSlices(guests, qemu) };
     },
     map: (pid) => {
       const qemu = machine.qemu(pid);
       const ram = ramOf(qemu);
       const host = simPageHost(guests, () => qemu);
-      return { host, holes: () => ram.holes(), region: new SimRegion(ram) };
+      return { host, region: new SimRegion(ram) };
     },
     openCarrier: (options, onPaused) => deviceCarrier(guests, options, onPaused),
     isMerged: () => guests.host.world.buggify('KSM has merged pages of a domain'),

@@ -21,7 +21,7 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
   const { qemu } = process;
   return {
     host: simPageHost(guests, () => qemu),
-    trackRam: (done) => guests.answer(done, () => attempt(() => track(process))),
+    trackRam: (done) => guests.answer(done, () => attempt(() => track(guests, process))),
     openDigests: (key, done) =>
       guests.answer(done, () =>
         succeeded({ ...simRamDigests(guests, () => living(qemu), key), uncompared: null }),
@@ -43,14 +43,13 @@ export function simRamDigests(
   };
 }
 
-function track(process: SimQemuProcess): TrackedRam {
+function track(guests: HostGuests, process: SimQemuProcess): TrackedRam {
   const { qemu } = process;
   const { ram } = qemu;
   assert(ram !== null, 'only shared RAM takes the direct path');
   return {
     region: new SimRegion(ram, () => qemu.catchUp()),
-    tracker: trackWritesInSlices(qemu),
-    holes: () => ram.holes(),
+    tracker: trackWritesInSlices(guests, qemu),
     checkLeftOut: (done) =>
       process.execute('query-migrate', {}, (query) =>
         done(query.ok ? succeeded(undefined) : query),

@@ -102,6 +102,10 @@ export class DomainGuest implements Guest {
     this.#domain.run(measureDirtyRate(this.#domain, this.#domain.host.clock), done);
   }
 
+  lastScanMs(): number {
+    return this.#domain.host.ram.lastScanMs?.(this.#domain.pid) ?? 0;
+  }
+
   /** Begin has checked the domain in `describe`, and its job blocks changes during a hold. */
   preflight(_: PreflightOptions, done: Completion<void>): void {
     this.#domain.run(talk(this.#domain, checkRunState(this.reference.name)), done);

@@ -121,7 +121,7 @@ export class MemoryIncoming implements IncomingGuest {
     const hashed = attempt(() => {
       const region = this.#region;
       if (this.#hasBefore) {
-        const digests = this.#host.digestPages(region, firstPage, pageCount, null, this.#digestKey);
+        const digests = this.#host.digestPages(region, firstPage, pageCount, this.#digestKey);
         this.#before.set(firstPage, digests);
       }
       return this.#host.hashPages({ region, firstPage, key }, pageCount);

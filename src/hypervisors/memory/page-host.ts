@@ -16,7 +16,8 @@ export const nativePageHost: PageHost = {
   later: (run) => void setImmediate(run),
   randomBytes,
   createPageSet,
-  digestPages,
+  digestPages: (region, firstPage, pageCount, key) =>
+    digestPages(region, firstPage, pageCount, key, 'skip'),
   scanDigests: (region, firstPage, pageCount, key, done) =>
     complete(() => scanDigests({ region }, firstPage, pageCount, key), done),
   hashPages,

@@ -28,6 +28,8 @@ export interface DomainRam {
   ): void;
   /** Maps a source's RAM, and starts to track QEMU's writes to it. Throws when it cannot. */
   track(pid: number): Omit<TrackedRam, 'checkLeftOut'>;
+  /** See `Guest.lastScanMs`. */
+  lastScanMs?(pid: number): number;
   /** Maps a destination's RAM. Throws when it cannot. */
   map(pid: number): DestinationRam;
   /**

@@ -71,6 +71,8 @@ export interface SourceMemory {
   readonly host: PageHost;
   /** Maps the shared RAM, and starts to track QEMU's writes to it. */
   trackRam(done: Completion<TrackedRam>): void;
+  /** See `Guest.lastScanMs`. */
+  lastScanMs?(): number;
   /**
    * Prepares to compute digests of the VM's memory. QEMU is asked for the memory layout now,
    * because it will be frozen, and unable to answer, when the digests are read.

@@ -1,7 +1,7 @@
 /** The RAM of a QEMU process, as the two sides of a migration reach it. */
 
 import type { Completion } from '../../util/errors.ts';
-import type { Digests, DirtyTracker, PageSet, Region } from '../memory.ts';
+import type { Digests, DirtyTracker, Region } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
 
 export interface RamRegion extends Region {
@@ -10,13 +10,13 @@ export interface RamRegion extends Region {
    * as zeros.
    */
   readonly isLost: boolean;
+  /** No page has been touched yet. */
+  readonly isEmpty: boolean;
 }
 
 /** The RAM of a destination QEMU, mapped into the agent. */
 export interface DestinationRam {
   readonly host: PageHost;
-  /** Lists the pages that have never been touched. */
-  readonly holes: () => PageSet;
   /**
    * Whether QEMU itself has read or written the page, as it may while it loads the device state.
    * Absent if loading the device state never writes to RAM.
@@ -28,8 +28,6 @@ export interface DestinationRam {
 export interface TrackedRam {
   readonly region: RamRegion;
   readonly tracker: DirtyTracker;
-  /** Lists the pages that have never been touched. */
-  readonly holes: () => PageSet;
   /**
    * Checks that QEMU's running migration leaves this RAM out of its stream, since dwcp sends it.
    */

@@ -14,6 +14,8 @@ export interface ConvergenceInput {
   readonly round: number;
   readonly sentBytes: number;
   readonly elapsedUs: number;
+  /** How long the dirty page scan takes with which the downtime begins; default 0. */
+  readonly scanMs?: number;
   readonly remainingBytes: number;
   readonly dirtyBytesPerSec: number;
   /** The link's current limit, which caps the measured rate; 0 is unlimited. */
@@ -42,6 +44,8 @@ export interface ConvergenceDecision {
   readonly predictedDowntimeMs: number;
   /** The downtime predicted for the fewest dirty bytes that any recent round left. */
   readonly leastDowntimeMs: number;
+  /** The dirty page scan's part of both. */
+  readonly scanMs: number;
 }
 
 /**
@@ -72,22 +76,24 @@ const NEGLIGIBLE_SHARE = 0.1;
 const POLISHING_ROUNDS_MAX = 6;
 
 export function decideConvergence(input: ConvergenceInput): ConvergenceDecision {
-  const { trend, remainingBytes, maxDowntimeMs, dirtyBytesPerSec } = input;
+  const { trend, remainingBytes, maxDowntimeMs, dirtyBytesPerSec, scanMs = 0 } = input;
   const rate = measuredRate(input);
-  const predictedDowntimeMs = downtimeMs(remainingBytes, rate);
+  const sendingMs = downtimeMs(remainingBytes, rate);
+  const predictedDowntimeMs = scanMs + sendingMs;
   const etaMs = timeLeftMs(remainingBytes, rate, dirtyBytesPerSec);
   const answer = (action: ConvergenceDecision['action'], reason: string): ConvergenceDecision => ({
     action,
     reason,
     etaMs,
     predictedDowntimeMs,
-    leastDowntimeMs: downtimeMs(trend.leastBytes, rate),
+    leastDowntimeMs: scanMs + downtimeMs(trend.leastBytes, rate),
+    scanMs,
   });
   const rates = `dirty rate ${formatRate(dirtyBytesPerSec)}, transfer rate ${formatRate(rate)}`;
   const left = formatBytes(remainingBytes);
   if (input.stopped) return answer('stopAndCopy', 'the hypervisor paused the VM by itself');
   if (predictedDowntimeMs <= maxDowntimeMs) {
-    const isNegligible = predictedDowntimeMs <= negligibleMs(input);
+    const isNegligible = sendingMs <= negligibleMs(input);
     const pays =
       dirtyBytesPerSec / rate < WORTHWHILE_SHARE &&
       !trend.grew &&
@@ -110,6 +116,12 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     );
   }
   const need = `would need ${predictedDowntimeMs} ms of downtime, above the limit of ${maxDowntimeMs} ms (${rates})`;
+  if (scanMs > maxDowntimeMs && sendingMs <= maxDowntimeMs) {
+    return answer(
+      'stalled',
+      `the last dirty page scan alone takes ${scanMs} ms, so ${left} left ${need}`,
+    );
+  }
   if (trend.stalledRounds >= STALLED_ROUNDS_MAX) {
     const least = `${trend.stalledRounds} rounds did not get below ${formatBytes(trend.bestBytes)}`;
     return answer('stalled', `${least}; ${left} left after round ${input.round} ${need}`);

@@ -7,6 +7,9 @@
  * 4. Raise the downtime limit, up to the operator's ceiling.
  * 5. Switch to post-copy, if allowed.
  * 6. Abort. The VM keeps running on the source.
+ *
+ * No measure shortens the last dirty page scan. If only that breaks the downtime limit, it is added
+ * to the limit, and the result says so.
  */
 
 import type { Interval } from '../../ports/placement.ts';
@@ -92,6 +95,7 @@ export class ConvergenceLadder {
   #rate: WireRate | null = null;
   #emptyRoundMs = 0;
   #maxDowntimeMs: number;
+  #isScanAdded = false;
 
   constructor(options: LadderOptions) {
     this.#options = options;
@@ -119,7 +123,7 @@ export class ConvergenceLadder {
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
     const { action, reason, etaMs } = decision;
-    if (action === 'round' && decision.predictedDowntimeMs <= this.#maxDowntimeMs) {
+    if (action === 'round' && decision.predictedDowntimeMs <= this.#limitMs(round)) {
       if (trend.isWorthWaiting) this.#trend.waited();
     }
     if (action !== 'stalled') return { action, reason, etaMs };
@@ -186,19 +190,36 @@ export class ConvergenceLadder {
     return decideConvergence({
       ...round,
       emptyRoundMs,
-      maxDowntimeMs: this.#maxDowntimeMs,
+      maxDowntimeMs: this.#limitMs(round),
       trend,
     });
   }
 
+  #limitMs({ scanMs = 0 }: LadderRound): number {
+    return this.#maxDowntimeMs + (this.#isScanAdded ? scanMs : 0);
+  }
+
   #climb(stalled: ConvergenceDecision, again: () => ConvergenceDecision): LadderDecision {
-    const { reason, etaMs, leastDowntimeMs } = stalled;
+    const { reason, etaMs, leastDowntimeMs, scanMs } = stalled;
+    const retry = (step: string): LadderDecision => {
+      this.#steps.push(step);
+      this.#trend.restart();
+      const action = again().action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
+      return { action, reason: `${step}: ${reason}`, etaMs };
+    };
+    const { maxDowntimeCeilingMs } = this.#options;
+    const hasMeasures = this.#helps.length > 0 || this.#maxDowntimeMs < maxDowntimeCeilingMs;
+    if (this.#isScanAtFault(stalled) && (scanMs > this.#maxDowntimeMs || !hasMeasures)) {
+      this.#isScanAdded = true;
+      return retry(
+        `the last dirty page scan adds ${scanMs} ms to the downtime limit of ${this.#maxDowntimeMs} ms`,
+      );
+    }
     const help = this.#helps.shift();
     if (help !== undefined) {
       this.#asked = { help, stalled, again };
       return { action: 'help', help, reason: `${nameOf(help)}: ${reason}`, etaMs };
     }
-    const { maxDowntimeCeilingMs } = this.#options;
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const before = this.#maxDowntimeMs;
       const needed = Math.ceil(leastDowntimeMs * DOWNTIME_SHARE);
@@ -206,18 +227,18 @@ export class ConvergenceLadder {
       // predicted downtime, then to the operator's ceiling.
       const isFirst = before === this.#options.maxDowntimeMs && needed > before;
       this.#maxDowntimeMs = isFirst ? Math.min(maxDowntimeCeilingMs, needed) : maxDowntimeCeilingMs;
-      const step = `${this.#maxDowntimeMs} ms of downtime instead of ${before} ms`;
-      this.#steps.push(step);
-      this.#trend.restart();
-      const decision = again();
-      const action = decision.action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
-      return { action, reason: `${step}: ${reason}`, etaMs };
+      return retry(`${this.#maxDowntimeMs} ms of downtime instead of ${before} ms`);
     }
     if (this.#options.mayPostcopy) {
       this.#steps.push(POSTCOPY);
       return { action: 'postcopy', reason: `${POSTCOPY}: ${reason}`, etaMs };
     }
     return { action: 'abort', reason, etaMs, error: this.#hopeless(reason) };
+  }
+
+  /** Whether the dirty pages would fit into the downtime limit, were it not for their scan. */
+  #isScanAtFault({ predictedDowntimeMs, scanMs }: ConvergenceDecision): boolean {
+    return !this.#isScanAdded && predictedDowntimeMs - scanMs <= this.#maxDowntimeMs;
   }
 
   #hopeless(reason: string): DwcpError {

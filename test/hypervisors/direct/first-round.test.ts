@@ -1,9 +1,12 @@
 /** The first round starts to track a slice only when its turn comes, and still loses no write. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { FirstRound } from '../../../src/hypervisors/first-round.ts';
-import { holesOf, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
+import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet } from '../../../src/native.ts';
+import { promised } from '../../../src/util/promised.ts';
+import { scanned } from '../../util/scanned.ts';
 import { startRamHolder } from './ram-holder.ts';
 
 const SLICE = 512;
@@ -11,31 +14,39 @@ const FILE_PAGES = 2 * SLICE;
 const PAGES = 2 * FILE_PAGES;
 const ROOT = { skip: process.getuid?.() !== 0 && 'tracking another process needs root' };
 
-/** Of four slices in two files, each has data in its first two pages. */
-async function start(t: TestContext) {
-  const holder = await startRamHolder(t, 2, FILE_PAGES);
-  for (let first = 0; first < PAGES; first += SLICE) await holder.do('write', first, 2);
+async function track(t: TestContext, fileCount: number, filePages: number, written: number[]) {
+  const holder = await startRamHolder(t, fileCount, filePages);
+  for (const first of written) await holder.do('write', first, 2);
   const { region, tracker } = trackRam(holder.pid, holder.files);
   t.after(() => {
     tracker.close();
     region.close();
   });
-  assert.ok(tracker.trackNextSlice !== undefined);
   const round = new FirstRound({
-    createPageSet: () => createPageSet(PAGES),
-    trackNextSlice: tracker.trackNextSlice,
-    skippable: () => holesOf(holder.files),
-    nowUs: () => 0,
+    host: { createPageSet, nowUs: () => 0 },
+    pageCount: fileCount * filePages,
+    trackNextSlice: (into, done) => tracker.trackNextSlice?.(into, 'skip', done),
   });
+  return { holder, tracker, round };
+}
+
+/** Of four slices in two files, each has data in its first two pages. */
+async function start(t: TestContext) {
+  const { holder, tracker, round } = await track(t, 2, FILE_PAGES, [
+    0,
+    SLICE,
+    2 * SLICE,
+    3 * SLICE,
+  ]);
   const listed = (pages: unknown): number[] =>
     [...Array(PAGES).keys()].filter((page) => (pages as Set<number>).has(page));
   return {
     holder,
     round,
-    next: () => listed(round.next()?.pages),
-    scan() {
+    next: async () => listed(await promised((done) => round.next(done))),
+    async scan() {
       const found = createPageSet(PAGES);
-      tracker.scan(found);
+      await scanned(tracker, found);
       return listed(found);
     },
   };
@@ -46,16 +57,15 @@ test(
   ROOT,
   async (t) => {
     const { holder, round, next, scan } = await start(t);
-    assert.equal(round.remainingPages, 8);
-    assert.deepEqual(next(), [0, 1]);
+    assert.deepEqual(await next(), [0, 1]);
     await holder.do('write', 1, 1);
     await holder.do('write', SLICE + 1, 1);
-    assert.deepEqual(next(), [SLICE, SLICE + 1]);
+    assert.deepEqual(await next(), [SLICE, SLICE + 1]);
     assert.equal(round.remainingPages, 4);
-    assert.deepEqual(next(), [2 * SLICE, 2 * SLICE + 1]);
-    assert.deepEqual(next(), [3 * SLICE, 3 * SLICE + 1]);
-    assert.equal(round.next(), null);
-    assert.deepEqual(scan(), [1]);
+    assert.deepEqual(await next(), [2 * SLICE, 2 * SLICE + 1]);
+    assert.deepEqual(await next(), [3 * SLICE, 3 * SLICE + 1]);
+    assert.deepEqual([round.hasNext, round.skippedPages], [false, PAGES - 8]);
+    assert.deepEqual(await scan(), [1]);
   },
 );
 
@@ -64,20 +74,46 @@ test(
   ROOT,
   async (t) => {
     const { holder, next, scan } = await start(t);
-    next();
+    await next();
     await holder.do('write', SLICE + 7, 1);
-    assert.deepEqual(next(), [SLICE, SLICE + 1, SLICE + 7]);
+    assert.deepEqual(await next(), [SLICE, SLICE + 1, SLICE + 7]);
     await holder.do('write', SLICE + 9, 1);
     await holder.do('remove', SLICE + 7, 1);
-    next();
-    next();
-    assert.deepEqual(scan(), [SLICE + 7, SLICE + 9]);
+    await next();
+    await next();
+    assert.deepEqual(await scan(), [SLICE + 7, SLICE + 9]);
   },
 );
 
 test('a scan reports every page of the slices that are not tracked yet', ROOT, async (t) => {
   const { next, scan } = await start(t);
-  next();
-  assert.equal(scan().length, PAGES - SLICE);
-  assert.deepEqual(scan(), []);
+  await next();
+  assert.equal((await scan()).length, PAGES - SLICE);
+  assert.deepEqual(await scan(), []);
 });
+
+test(
+  'unused RAM gets no page tables, and a tracker can follow one that is ending',
+  ROOT,
+  async (t) => {
+    const pageCount = 2 ** 24;
+    const { holder, tracker, round } = await track(t, 1, pageCount, [0, pageCount / 2]);
+    const tablesKiB = () =>
+      Number(/VmPTE:\s+(\d+)/.exec(readFileSync(`/proc/${holder.pid}/status`, 'utf8'))?.[1]);
+    const before = tablesKiB();
+    while (round.hasNext) await promised((done) => round.next(done));
+    await holder.do('write', pageCount - 1, 1);
+    const found = createPageSet(pageCount);
+    await scanned(tracker, found);
+    assert.deepEqual([found.size(), found.has(pageCount - 1)], [1, true]);
+    // Tables for all of the 64 GiB would take 128 MiB.
+    assert.ok(tablesKiB() - before < 1024, `${tablesKiB() - before} KiB`);
+
+    const cutShort = scanned(tracker, found).catch(() => {});
+    tracker.close();
+    const second = trackRam(holder.pid, holder.files);
+    second.tracker.close();
+    second.region.close();
+    await cutShort;
+  },
+);

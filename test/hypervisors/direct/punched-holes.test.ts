@@ -1,11 +1,15 @@
 /** The direct path's tracker reports every page that a punched hole turned to zeros. */
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { closeSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { hugeTmpfsProblem } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
-import { holesOf, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
+import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet, digestPages, joinRegions, trackOutside } from '../../../src/native.ts';
+import type { TrackedSlice } from '../../../src/ports/memory.ts';
+import { promised } from '../../../src/util/promised.ts';
+import { scanned } from '../../util/scanned.ts';
 import { type PageKind, startRamHolder } from './ram-holder.ts';
 
 const PAGE_BYTES = 4096;
@@ -27,9 +31,17 @@ async function start(t: TestContext, hasOwnTables: boolean, kind: PageKind = 'sm
   const pathOf = (page: number): string => holder.files[Math.floor(page / PAGES)]?.path ?? '';
   return {
     holder,
-    scan(): number[] {
+    /** Tracks all slices as a first round to an empty destination does, and lists what it sends. */
+    async trackData(): Promise<number[]> {
       const found = createPageSet(FILES * PAGES);
-      const { dirtyPages } = tracker.scan(found);
+      const next = () =>
+        promised<TrackedSlice>((done) => tracker.trackNextSlice?.(found, 'skip', done));
+      while ((await next()).pagesLeft > 0);
+      return span(0, FILES * PAGES).filter((page) => found.has(page));
+    },
+    async scan(vm: 'running' | 'paused' = 'running'): Promise<number[]> {
+      const found = createPageSet(FILES * PAGES);
+      const { dirtyPages } = await scanned(tracker, found, vm);
       assert.equal(dirtyPages, found.size());
       return span(0, FILES * PAGES).filter((page) => found.has(page));
     },
@@ -56,7 +68,7 @@ for (const hasOwnTables of [false, true]) {
   test(`a punched page is reported once, whoever reads it before the scan, ${under}`, async (t) => {
     const { holder, scan, punch, send } = await start(t, hasOwnTables);
     for (const first of [0, PAGES]) await holder.do('write', first, PAGES);
-    assert.equal(scan().length, FILES * PAGES);
+    assert.equal((await scan()).length, FILES * PAGES);
     punch(10, 2);
     await holder.do('remove', 20, 1);
     punch(30, 1);
@@ -65,30 +77,30 @@ for (const hasOwnTables of [false, true]) {
     send(PAGES + 40, 1);
     punch(PAGES + 50, 1);
     await holder.do('write', PAGES + 50, 1);
-    assert.deepEqual(scan(), [10, 11, 20, 30, PAGES + 40, PAGES + 50]);
-    assert.deepEqual(scan(), []);
+    assert.deepEqual(await scan(), [10, 11, 20, 30, PAGES + 40, PAGES + 50]);
+    assert.deepEqual(await scan(), []);
   });
 
   test(`a page first written during the migration is watched from then on, ${under}`, async (t) => {
     const { holder, scan, punch, send, allocatedPages } = await start(t, hasOwnTables);
-    scan();
+    await scan();
     await holder.do('write', 700, 2);
-    assert.deepEqual(scan(), [700, 701]);
+    assert.deepEqual(await scan(), [700, 701]);
     assert.equal(allocatedPages(), 2, 'the tracker fills no hole');
     punch(0, PAGES);
     send(700, 1);
-    assert.deepEqual(scan(), [700, 701]);
+    assert.deepEqual(await scan(), [700, 701]);
     assert.equal(allocatedPages(), 1);
   });
 
   test(`a hole that is written, sent and punched between two scans is reported, ${under}`, async (t) => {
     const { holder, scan, send } = await start(t, hasOwnTables);
-    scan();
+    await scan();
     await holder.do('write', 0, PAGES);
     send(0, PAGES);
     await holder.do('remove', 0, PAGES);
     await holder.do('drop', 0, PAGES);
-    assert.deepEqual(scan(), span(0, PAGES));
+    assert.deepEqual(await scan(), span(0, PAGES));
   });
 
   test(
@@ -97,26 +109,51 @@ for (const hasOwnTables of [false, true]) {
     async (t) => {
       const { holder, scan, punch, send } = await start(t, hasOwnTables, 'transparent');
       await holder.do('write', 0, PAGES);
-      scan();
+      await scan();
       await holder.do('read', 0, PAGES);
       for (const page of [7, PAGES + 7]) await holder.do('write', page, 1);
-      assert.deepEqual(scan(), [7, PAGES + 7]);
+      assert.deepEqual(await scan(), [7, PAGES + 7]);
       for (const page of [600, PAGES + 7]) {
         punch(page, 1);
         send(page, 1);
-        const found = scan();
+        const found = await scan();
         assert.ok(found.includes(page) && found.length <= 512, `${found.length} pages for ${page}`);
-        assert.deepEqual(scan(), []);
+        assert.deepEqual(await scan(), []);
       }
     },
   );
 
+  test(`a skipped hole is tracked and watched once it is filled, ${under}`, async (t) => {
+    const { holder, trackData, scan, punch, send, allocatedPages } = await start(t, hasOwnTables);
+    await holder.do('write', 3, 1);
+    assert.deepEqual(await trackData(), [3]);
+    await holder.do('write', 700, 2);
+    assert.deepEqual(await scan(), [700, 701]);
+    assert.deepEqual(await scan(), []);
+    punch(700, 1);
+    send(700, 1);
+    await holder.do('write', 702, 1);
+    await holder.do('write', 2 * PAGES - 1, 1);
+    assert.deepEqual(await scan('paused'), [700, 702, 2 * PAGES - 1]);
+    assert.equal(allocatedPages(), 5);
+  });
+
+  test(`a write after the scan of a paused VM is still found, ${under}`, async (t) => {
+    const { holder, scan } = await start(t, hasOwnTables);
+    await scan();
+    await holder.do('write', 5, 1);
+    assert.deepEqual(await scan('paused'), [5]);
+    await holder.do('write', 5, 2);
+    assert.deepEqual(await scan(), [5, 6]);
+  });
+
   const title = `a copy of the reported pages ends equal after random steps, ${under}`;
   test(title, (t) => copyAtRandom(t, 'small'));
+  test(`${title}, if holes are skipped`, (t) => copyAtRandom(t, 'small', 'skip'));
   test(`${title}, on transparent huge pages`, TRANSPARENT, (t) => copyAtRandom(t, 'transparent'));
 
-  async function copyAtRandom(t: TestContext, kind: PageKind): Promise<void> {
-    const { holder, scan, send, content } = await start(t, hasOwnTables, kind);
+  async function copyAtRandom(t: TestContext, kind: PageKind, holes = 'read'): Promise<void> {
+    const { holder, trackData, scan, send, content } = await start(t, hasOwnTables, kind);
     let state = 12345;
     const below = (limit: number): number => {
       state = (state * 48271) % 2147483647;
@@ -137,12 +174,12 @@ for (const hasOwnTables of [false, true]) {
       }
     };
     for (let round = 0; round < 8; round++) {
-      const pages = scan();
+      const pages = await (round === 0 && holes === 'skip' ? trackData() : scan());
       await steps();
       transfer(pages);
       await steps();
     }
-    transfer(scan());
+    transfer(await scan('paused'));
     assert.ok(copy.equals(content()));
   }
 }
@@ -167,19 +204,23 @@ test('a punched huge page is reported, and no huge page is allocated', async (t)
   if (!allowHugePages(t, 4)) return t.skip('this user may not allow huge pages');
   const { holder, scan, punch, send, allocatedPages } = await start(t, true, 'pool');
   await holder.do('write', 0, PAGES);
-  scan();
+  await scan();
   assert.equal(allocatedPages(), PAGES);
   await holder.do('write', PAGES, 1);
-  assert.deepEqual(scan(), span(PAGES, 512));
+  assert.deepEqual(await scan(), span(PAGES, 512));
   punch(512, 512);
   punch(PAGES, 512);
   send(PAGES, 1);
-  assert.deepEqual(scan(), span(512, 1024));
-  assert.deepEqual(scan(), []);
+  assert.deepEqual(await scan(), span(512, 1024));
+  assert.deepEqual(await scan(), []);
   assert.equal(allocatedPages(), 1024);
   await holder.do('write', PAGES + 512, 1);
   punch(PAGES + 512, 512);
-  assert.deepEqual(scan(), span(PAGES + 512, 512), 'a hole that was written and punched again');
+  assert.deepEqual(
+    await scan(),
+    span(PAGES + 512, 512),
+    'a hole that was written and punched again',
+  );
 });
 
 test('a large sparse file is watched to its end, and stays sparse', async (t) => {
@@ -193,13 +234,13 @@ test('a large sparse file is watched to its end, and stays sparse', async (t) =>
     tracker.close();
     region.close();
   });
-  tracker.scan(createPageSet(pageCount));
-  assert.equal(holesOf(holder.files).size(), pageCount - 2 * places.length);
+  await scanned(tracker, createPageSet(pageCount));
+  assert.equal(statSync(holder.files[0]?.path ?? '').blocks * 512, 2 * places.length * PAGE_BYTES);
   for (const page of places) {
     await holder.do('remove', page, 2);
     await holder.do('read', page, 2);
   }
   const found = createPageSet(pageCount);
-  assert.equal(tracker.scan(found).dirtyPages, 2 * places.length);
+  assert.equal((await scanned(tracker, found)).dirtyPages, 2 * places.length);
   assert.ok(places.every((page) => found.has(page) && found.has(page + 1)));
 });

@@ -42,7 +42,7 @@ const ONE_PAGE = Buffer.concat([frame(2, headOf({ ram: 1 })), layout(PAGE_BYTES)
 function digestOf(content: Buffer): Buffer {
   const region = createRegion({ name: 'page', sizeBytes: PAGE_BYTES });
   writeSync(region.fd, content);
-  const digest = Buffer.from(digestPages(region, 0, 1, null, DIGEST_KEY));
+  const digest = Buffer.from(digestPages(region, 0, 1, DIGEST_KEY));
   region.close();
   return digest;
 }
@@ -218,7 +218,7 @@ test('from a dedicated connection, the RAM gets the last version of each page, a
       ?.equals(new Loader(t).push(stream).ram().get('ram') ?? FED),
   );
   assert.ok(loader.bytes.equals(streamOf(BLOCKS, [rom])));
-  const digests = Buffer.from(digestPages(ram, 0, PAGES, null, DIGEST_KEY));
+  const digests = Buffer.from(digestPages(ram, 0, PAGES, DIGEST_KEY));
   assert.deepEqual(Buffer.from(listDigests(feeder.fedDigests()?.(0, PAGES) ?? [])), digests);
   assert.equal(feeder.isRepeatable, false);
 });

@@ -24,7 +24,7 @@ import {
 function digestsOf(loader: Loader, names: readonly string[]): Buffer {
   const digests = names.map((name) => {
     const region = loader.blocks.get(name) ?? assert.fail(name);
-    return digestPages(region, 0, region.sizeBytes / PAGE_BYTES, null, DIGEST_KEY);
+    return digestPages(region, 0, region.sizeBytes / PAGE_BYTES, DIGEST_KEY);
   });
   return Buffer.concat(digests);
 }

@@ -14,7 +14,7 @@ import { promisify } from 'node:util';
 import fc from 'fast-check';
 import type { MigrateOptions } from '../../../src/api.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
-import { addHoles, createPageSet } from '../../../src/native.ts';
+import { mapRegion } from '../../../src/native.ts';
 import { changeInFile, hiddenChanges, PAGE_BYTES } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
 import {
@@ -130,11 +130,11 @@ test("a strict comparison finds the destination's data in a hole of the source's
     const page = (48 * MIB) / PAGE_BYTES;
     const fillHole = async () => {
       const source = ramFileOf((await hosts.a.guests())[0]?.pid);
-      const fd = openSync(source, 'r');
-      const holes = createPageSet(PAGES);
-      addHoles(fd, 0, PAGES, holes);
+      const fd = openSync(source, 'r+');
+      const region = mapRegion({ fd, sizeBytes: PAGE_BYTES, offsetBytes: page * PAGE_BYTES });
       closeSync(fd);
-      assert.ok(holes.has(page));
+      assert.ok(region.isEmpty);
+      region.close();
       const target = openSync(ramFileOf(processesOf(hosts.cluster, 1)[0]), 'r+');
       writeSync(target, Uint8Array.of(1), 0, 1, page * PAGE_BYTES);
       closeSync(target);

@@ -3,15 +3,13 @@
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 
 #include <algorithm>
 #include <array>
-#include <atomic>
-#include <future>
-#include <thread>
-#include <vector>
 
+#include "memory/parallel.h"
 #include "memory/region.h"
 #include "memory/tracking/write_tracking.h"
 #include "memory/unmap.h"
@@ -64,20 +62,11 @@ void PunchedPages::WatchAll() {
   // and harmless now, because no page has been sent yet.
   const uint64_t end = watched_.page_count();
   watched_.ShareBetweenThreads();
-  std::atomic<uint64_t> next{0};
-  const auto watch_slices = [&] {
-    for (uint64_t first; (first = next.fetch_add(kPagesPerSlice)) < end;) {
-      Watch(first, std::min(kPagesPerSlice, end - first));
-    }
-  };
-  const uint64_t thread_count =
-      std::min({end / kPagesPerSlice, kThreadsMax, uint64_t{std::thread::hardware_concurrency()}});
-  std::vector<std::future<void>> helpers;
-  while (helpers.size() + 1 < thread_count) {
-    helpers.push_back(std::async(std::launch::async, watch_slices));
-  }
-  watch_slices();
-  for (auto& helper : helpers) helper.get();
+  const uint64_t threads_max = std::min(kThreadsMax, AllocatedPages() / kPagesPerSlice);
+  ForEachInParallel((end + kPagesPerSlice - 1) / kPagesPerSlice, threads_max, [&](uint64_t slice) {
+    const uint64_t first = slice * kPagesPerSlice;
+    Watch(first, std::min(kPagesPerSlice, end - first));
+  });
   if (!userfaultfd_) Isolate();
 }
 
@@ -91,15 +80,14 @@ void PunchedPages::Isolate() {
   (void)madvise(mapping_.get(), range.size_bytes, MADV_NOHUGEPAGE);
   userfaultfd_.emplace(OpenUserfaultfd(), "userfaultfd");
   WatchWrites(userfaultfd_->fd(), {range}, pages_per_huge_page_ > 0 ? Holes::kFail : Holes::kFill);
-  entries_.emplace(getpid(), range.address, range.size_bytes);
+  entries_.emplace(getpid(), range.address);
 }
 
 void PunchedPages::Watch(uint64_t first_page, uint64_t page_count) {
   const uint64_t end = first_page + page_count;
   for (uint64_t page = first_page; page < end;) {
-    while (page < end && watched_.Has(page)) page++;
-    const uint64_t from = page;
-    while (page < end && !watched_.Has(page)) page++;
+    const uint64_t from = watched_.NextAbsent(page, end);
+    page = watched_.NextIn(from, end);
     if (pages_per_huge_page_ > 0) {
       WatchHugePages(from, page);
     } else {
@@ -144,9 +132,15 @@ void PunchedPages::WatchHugePages(uint64_t page, uint64_t end) {
 
 uint64_t PunchedPages::NextData(uint64_t page) const {
   const off_t found = lseek(file_.fd(), static_cast<off_t>(page * kPageBytes), SEEK_DATA);
-  if (found >= 0) return static_cast<uint64_t>(found) / kPageBytes;
+  if (found >= 0) return std::min<uint64_t>(found / kPageBytes, watched_.page_count());
   if (errno != ENXIO) Refused("lseek in a RAM file");
   return watched_.page_count();
+}
+
+uint64_t PunchedPages::AllocatedPages() const {
+  struct stat status {};
+  if (fstat(file_.fd(), &status) != 0) Refused("fstat of a RAM file");
+  return static_cast<uint64_t>(status.st_blocks) * S_BLKSIZE / kPageBytes;
 }
 
 // False where a read would get SIGBUS: in a hole of hugetlbfs, or past the end of a truncated file.
@@ -159,19 +153,12 @@ bool PunchedPages::Map(uint64_t first_page, uint64_t page_count) {
   return true;
 }
 
-void PunchedPages::Scan(const WrittenPages::Found& found) {
-  // Report the pages that are both watched and unmapped. `page` is a cursor in `watched_` that only
-  // moves forward, so the set is traversed once.
-  uint64_t page = watched_.Next(0);
-  entries_->ScanUnmapped([&](uint64_t first, uint64_t count) {
-    if (page < first) page = watched_.Next(first);
-    const uint64_t end = first + count;
-    while (page < end) {
-      const uint64_t from = page;
-      while (page < end && watched_.Has(page)) watched_.Remove(page++);
-      found(from, page - from);
-      page = watched_.Next(page);
-    }
+void PunchedPages::Scan(uint64_t first_page, uint64_t end, const WrittenPages::Found& found) {
+  entries_->ScanUnmapped(first_page, end, [&](uint64_t unmapped, uint64_t unmapped_count) {
+    watched_.ForEachRun(unmapped, unmapped + unmapped_count, [&](uint64_t first, uint64_t count) {
+      for (uint64_t page = first; page < first + count; page++) watched_.Remove(page);
+      found(first, count);
+    });
   });
 }
 

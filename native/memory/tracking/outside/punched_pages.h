@@ -21,13 +21,18 @@ namespace dwcp {
 
 // Detects pages of a file that were zeroed by punching a hole. Only pages that hold data can be
 // watched, so the caller must already be tracking writes in order to learn when a hole gets data.
-// All methods throw std::system_error.
+// All methods throw std::system_error. Threads may watch and scan different blocks of a PageSet at
+// the same time.
 class PunchedPages {
  public:
   // Duplicates `fd`, which must be open for reading and writing.
   PunchedPages(int fd, uint64_t size_bytes);
 
   uint64_t pages_per_huge_page() const { return pages_per_huge_page_; }
+  const PageSet& watched() const { return watched_; }
+  // The first page from `page` on that is not a hole, or else the file's number of pages.
+  uint64_t NextData(uint64_t page) const;
+  uint64_t AllocatedPages() const;
 
   // Watches every page that has data. Call it once, before anything else.
   void WatchAll();
@@ -35,7 +40,7 @@ class PunchedPages {
   // pages afterwards.
   void Watch(uint64_t first_page, uint64_t page_count);
   // Passes to `found` the watched pages in which a hole was punched, and stops watching them.
-  void Scan(const WrittenPages::Found& found);
+  void Scan(uint64_t first_page, uint64_t end, const WrittenPages::Found& found);
 
  private:
   struct Unmap {
@@ -46,7 +51,6 @@ class PunchedPages {
   void Isolate();
   void WatchSmallPages(uint64_t page, uint64_t end);
   void WatchHugePages(uint64_t page, uint64_t end);
-  uint64_t NextData(uint64_t page) const;
   bool Map(uint64_t first_page, uint64_t page_count);
 
   Descriptor file_;

@@ -117,7 +117,10 @@ export class DryRuns {
       const why = [theirReason, ...notes].join('; ');
       return this.#end(run, failed(unholdable(run.guestName, why)), context);
     }
-    this.#end(run, succeeded({ ...this.#found(run, run.examined, theirReason), ...told }), context);
+    const found = this.#found(run, run.examined, theirReason);
+    if (found.memory === 'direct')
+      told.warnings.push(...scanWarnings(run.guest, run.examined.terms));
+    this.#end(run, succeeded({ ...found, ...told }), context);
   }
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {
@@ -208,6 +211,14 @@ export class DryRuns {
 }
 
 const NEEDS_STREAM = "post-copy needs QEMU's migration stream";
+
+function scanWarnings(guest: Guest, { maxDowntimeMs }: MigrationTerms): readonly string[] {
+  const scanMs = guest.lastScanMs?.() ?? 0;
+  if (scanMs <= maxDowntimeMs) return [];
+  return [
+    `the last dirty page scan alone takes about ${scanMs} ms, which would be added to the downtime limit of ${maxDowntimeMs} ms`,
+  ];
+}
 
 function examine(
   { id, guest, options }: DryRun,

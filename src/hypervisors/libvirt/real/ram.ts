@@ -16,11 +16,11 @@ import { directObstacle } from '../../vmm/direct/obstacle.ts';
 import {
   byId,
   destinationRam,
-  holesOf,
   type RamFile,
   sizeOfAll,
   trackRam,
 } from '../../vmm/direct/ram-files.ts';
+import { lastScanMs } from '../../vmm/direct/scan-time.ts';
 import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
 import { linkOf, textOf } from '../../vmm/find-process.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
@@ -57,14 +57,12 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
         return unfit ?? (await directObstacle({ ask }, pid, { files }, directUnderKvm));
       }, done);
     },
-    track(pid) {
-      const files = ramFiles(pid);
-      return { ...trackRam(pid, files), holes: () => holesOf(files) };
-    },
+    track: (pid) => trackRam(pid, ramFiles(pid)),
+    lastScanMs,
     map(pid) {
       const files = ramFiles(pid);
       const isTouchedByQemu = (page: number): boolean => isTouchedBy(pid, files, page);
-      return { ...destinationRam(() => files), isTouchedByQemu };
+      return { ...destinationRam(files), isTouchedByQemu };
     },
     openCarrier,
     isMerged: (pid) => isMerged(pid, textOf),

@@ -143,6 +143,10 @@ export class QemuGuest implements Guest {
     this.#run(measureDirtyRate(this.process, this.#parts.clock), done);
   }
 
+  lastScanMs(): number {
+    return this.#parts.memory.lastScanMs?.() ?? 0;
+  }
+
   preflight(options: PreflightOptions, done: Completion<void>): void {
     this.#run(this.#preflight(options), done);
   }

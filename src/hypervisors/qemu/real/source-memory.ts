@@ -8,7 +8,8 @@ import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { findRam, holesOf, trackRam } from '../../vmm/direct/ram-files.ts';
+import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
+import { lastScanMs } from '../../vmm/direct/scan-time.ts';
 import { readDiskTerms, readOffers } from '../../vmm/disk-terms.ts';
 import { referToDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
@@ -23,6 +24,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
   return {
     host: nativePageHost,
     trackRam: (done) => complete(async () => track(await process.qmp(), pid, name), done),
+    lastScanMs: () => lastScanMs(pid),
     openDigests: (key, done) =>
       complete(async () => openSourceDigests({ pid, memoryBytes }, await process.qmp(), key), done),
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
@@ -49,7 +51,6 @@ async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
   return {
     region,
     tracker,
-    holes: () => holesOf(ram.files),
     checkLeftOut: (done) => complete(() => checkLeftOut(qmp, sharedBytes), done),
   };
 }

@@ -131,7 +131,7 @@ export class RealSlot implements DestinationSlot {
   mapRam(): DestinationRam {
     this.#isMapped = true;
     return {
-      ...destinationRam(() => this.#current?.files ?? this.#ram.files),
+      ...destinationRam(this.#current?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
     };
   }

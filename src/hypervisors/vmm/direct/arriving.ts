@@ -9,7 +9,6 @@ import {
   type Digests,
   type DigestTable,
   PAGE_DIGEST_BYTES,
-  type PageSet,
 } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
@@ -36,8 +35,6 @@ export class ArrivingMemory {
    * when the source asks which pages are already here; null until then.
    */
   #before: Uint8Array | null = null;
-  /** The pages that were untouched before the transfer began. Reading them would allocate them. */
-  readonly #firstHoles: PageSet;
   #zeros: Uint8Array | null = null;
   #landed: DigestTable | null = null;
   #isClosed = false;
@@ -49,8 +46,7 @@ export class ArrivingMemory {
     this.#ram = ram;
     this.#digestKey = digestKey;
     try {
-      this.#firstHoles = ram.holes();
-      this.wasEmpty = this.#firstHoles.size() === this.#firstHoles.pageCount;
+      this.wasEmpty = region.isEmpty;
       const transfer = { transferId: pagesTransferId(transferId), epoch, digestKey };
       this.#receiver = link.receivePages(
         { ...transfer, region, isZeroCopy: true, isEmpty: this.wasEmpty },
@@ -69,11 +65,10 @@ export class ArrivingMemory {
    */
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     const { host, region } = this.#ram;
-    const holes = this.#firstHoles;
     this.#before ??= new Uint8Array((region.sizeBytes / PAGE_BYTES) * PAGE_DIGEST_BYTES);
-    const digests = host.digestPages(region, firstPage, pageCount, holes, this.#digestKey);
+    const digests = host.digestPages(region, firstPage, pageCount, this.#digestKey);
     this.#before.set(digests, firstPage * PAGE_DIGEST_BYTES);
-    return host.hashPages({ region, firstPage, key, holes }, pageCount);
+    return host.hashPages({ region, firstPage, key }, pageCount);
   }
 
   /**

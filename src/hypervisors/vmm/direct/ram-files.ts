@@ -3,19 +3,13 @@
  */
 import { closeSync, constants, openSync, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import {
-  addHoles,
-  createPageSet,
-  joinRegions,
-  type NativeRegion,
-  trackOutside,
-} from '../../../native.ts';
-import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
+import { joinRegions, type NativeRegion, trackOutside } from '../../../native.ts';
+import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { descriptorLinks, folderOf } from '../find-process.ts';
 import { childrenOf } from '../inventory.ts';
-import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
+import { deviceName, type MappedFile, sharedFiles } from '../memory.ts';
 import type { QmpAsker } from '../qmp.ts';
 import { HUGETLBFS } from '../ram-arguments.ts';
 
@@ -123,25 +117,8 @@ function mapRam(files: readonly RamPath[]): NativeRegion {
   return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
 }
 
-/** The untouched pages, numbered as in the region of `mapRam`. */
-export function holesOf(files: readonly RamPath[]): PageSet {
-  return withOpen(files, (parts) => {
-    const holes = createPageSet(sizeOfAll(files) / PAGE_BYTES);
-    let firstPage = 0;
-    for (const { fd, sizeBytes } of parts) {
-      addHoles(fd, firstPage, sizeBytes / PAGE_BYTES, holes);
-      firstPage += sizeBytes / PAGE_BYTES;
-    }
-    return holes;
-  });
-}
-
-/**
- * Maps a destination QEMU's RAM. `files` is a function because the files' `/proc/PID` paths change
- * when a crashed QEMU is replaced by a new process.
- */
-export function destinationRam(files: () => readonly RamPath[]): DestinationRam {
-  return { host: nativePageHost, holes: () => holesOf(files()), region: mapRam(files()) };
+export function destinationRam(files: readonly RamPath[]): DestinationRam {
+  return { host: nativePageHost, region: mapRam(files) };
 }
 
 type Open<File> = File & { readonly fd: number };

@@ -34,9 +34,10 @@ const COPYING: ReadonlySet<SourcePhase> = new Set([
 ]);
 
 export function heldRoundDone(state: SourceState, hold: HoldState, round: LadderRound): void {
-  const { action, reason, predictedDowntimeMs } = state.ladder.predict(round);
+  const { action, reason, predictedDowntimeMs, scanMs } = state.ladder.predict(round);
   const limitMs = state.ladder.maxDowntimeMs;
-  const fits = predictedDowntimeMs <= limitMs;
+  // More rounds would not shorten the scan.
+  const fits = predictedDowntimeMs - scanMs <= limitMs;
   if (!fits && action !== 'stalled') {
     if (hold.downtimeMs === null) state.reason = reason;
     return nextRound(state);

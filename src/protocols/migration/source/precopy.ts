@@ -159,7 +159,7 @@ export function roundDone(state: SourceState, input: SourceInput & { type: 'roun
     return isOfLink(state, outcome.error) ? undefined : abort(state, outcome.error, true);
   }
   const { terms } = state.options;
-  const { sentPages, remainingBytes, elapsedUs, stopped } = outcome.value;
+  const { sentPages, remainingBytes, elapsedUs, stopped, scanUs = 0 } = outcome.value;
   state.round += 1;
   const wasCut = state.isRoundCut;
   state.isRoundCut = state.cut !== null;
@@ -180,6 +180,7 @@ export function roundDone(state: SourceState, input: SourceInput & { type: 'roun
     round: state.round - (hold?.roundsBefore ?? 0),
     sentBytes,
     elapsedUs,
+    scanMs: Math.floor(scanUs / 1000),
     remainingBytes,
     dirtyBytesPerSec,
     maxBytesPerSec,
