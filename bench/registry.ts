@@ -28,6 +28,7 @@ import { forecastBench } from './placement/forecast.ts';
 import { placementBench } from './placement/placement.ts';
 import { rdmaBench } from './rdma.ts';
 import { simBench } from './sim.ts';
+import { sizeBench } from './size/size.ts';
 import { wanMigrationBench } from './wan/migration.ts';
 
 /** The benches, by the name that `dwcp bench NAME` takes. */
@@ -59,6 +60,7 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     readsBench,
     resumeBench,
     simBench,
+    sizeBench,
     stateSyncBench,
     streamsBench,
     transportBench,

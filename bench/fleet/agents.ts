@@ -140,7 +140,7 @@ class AgentGroup {
  * The CPU time of all threads, from schedstat, because an idle agent may use less than one clock
  * tick.
  */
-function cpuSecondsOf(pid: number): number {
+export function cpuSecondsOf(pid: number): number {
   const nanoseconds = readdirSync(`/proc/${pid}/task`).map((thread) => {
     try {
       return Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'utf8'), 10);

@@ -71,7 +71,7 @@ export interface VmRun<Seen extends Testimony = Testimony> {
   readonly onShare?: (share: number) => void;
 }
 
-export interface AgentsWay extends Pick<MigrateOptions, 'verify' | 'profile'> {
+export interface AgentsWay extends Pick<MigrateOptions, 'verify' | 'profile' | 'disks'> {
   /** The path that the migration must take. */
   readonly dataPath: MemoryPath['dataPath'];
   /** Makes the copy and holds it before the clock starts, which then times only the cutover. */

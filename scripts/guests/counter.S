@@ -1,5 +1,6 @@
 # Firmware guest: 16-bit real mode, given to QEMU with -bios. It counts in memory; for each count it
 # dirties 16 pages and writes "tick N" (eight hex digits) to COM1. A gap or a repeat shows that memory was lost.
+# With the symbol SLEEPS it counts 200 times a second, and is halted in between.
     .code16
     .globl _start
 _start:
@@ -10,6 +11,26 @@ _start:
     mov $0x7c00, %sp
     xor %ebx, %ebx            # the counter lives in memory at 0x600
     mov %ebx, 0x600
+.ifdef SLEEPS
+    movw $wake, 8 * 4
+    movw $0xf000, 8 * 4 + 2
+    mov $0x1b, %ecx           # without the APIC, the PIC's interrupts reach the processor
+    rdmsr
+    and $~0x800, %eax
+    wrmsr
+    .macro set port, value
+    mov $\value, %al
+    out %al, $\port
+    .endm
+    set 0x20, 0x11            # the PIC: vectors from 8, automatic end of interrupt, only the timer
+    set 0x21, 8
+    set 0x21, 4
+    set 0x21, 3
+    set 0x21, 0xfe
+    set 0x43, 0x34            # the timer: every 5966 ticks of 1.193 MHz
+    set 0x40, 0x4e
+    set 0x40, 0x17
+.endif
 next:
     mov 0x600, %ebx
     inc %ebx
@@ -42,6 +63,14 @@ dirty:
     loop 3b
     mov $10, %al
     call put
+.ifdef SLEEPS
+    sti
+    hlt
+    cli
+    jmp next
+wake:
+    iret
+.endif
     # pause: 2000 dummy port reads, a few milliseconds
     mov $2000, %cx
 5:  in $0x80, %al

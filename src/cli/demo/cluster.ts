@@ -192,10 +192,10 @@ async function writeConfig(
   const document = {
     id,
     log: { level: 'warn' },
+    metrics: { listen: '127.0.0.1:0' },
     ...settings,
     dataDir: dataDir(directory, id),
     identity,
-    metrics: { listen: '127.0.0.1:0' },
   };
   writeFileSync(configFile(directory, id), stringify(document));
 }

@@ -1,0 +1,182 @@
+/**
+ * A VM of any size that boots at once: firmware that counts on its serial port, and uses only its
+ * first MiB. Random data is written into the rest of its RAM, and into its disk, from outside.
+ */
+import { createCipheriv, randomBytes } from 'node:crypto';
+import { closeSync, fsyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { runScript } from '../../src/cli/demo/linux-guest.ts';
+import { ramAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
+import type { MemoryPath } from '../../src/ports/hypervisor.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { assert } from '../../src/util/assert.ts';
+import { ONE_STREAM } from '../migration/qemu-alone.ts';
+import {
+  DOWNTIME_LIMIT_MS,
+  moveByAgents,
+  moveByQemu,
+  type VmMove,
+  type VmRun,
+} from '../migration/qemu-run.ts';
+import { qemusOf, serialFolderOf, withOneSerialFile } from '../migration/qemu-vm.ts';
+import { tickWitness } from '../migration/witness.ts';
+import { Hosts, type Strain } from './hosts.ts';
+
+export interface SizeLab {
+  readonly qemu: QemuBinary;
+  readonly folder: string;
+  readonly runs: number;
+  readonly onProgress: (line: string) => void;
+}
+
+export interface Extent {
+  readonly sizeBytes: number;
+  readonly usedBytes: number;
+}
+
+export interface SparseVm {
+  readonly ram: Extent;
+  readonly disk?: Extent;
+}
+
+export type StrainedMove = VmMove & { readonly strain: Strain };
+
+export const MIB: number = 2 ** 20;
+export const GIB: number = 2 ** 30;
+/** The data lies in pieces of one huge page, spread evenly. */
+const PIECE_BYTES = 2 * MIB;
+let runCount = 0;
+
+/** Each migration gets new agents, so that their memory is its own. */
+export function migrateByAgents(
+  lab: SizeLab,
+  vm: SparseVm,
+  dataPath: MemoryPath['dataPath'],
+): Promise<StrainedMove> {
+  return Hosts.run(lab.qemu, async (hosts) => {
+    const image = join(hosts.cluster.directory, 'disk.raw');
+    if (vm.disk !== undefined) createDisk(image, vm.disk);
+    const disk = vm.disk === undefined ? [] : ['-drive', `file=${image},format=raw,if=virtio`];
+    let endWatch: (() => Promise<Strain>) | undefined;
+    let strain: Strain | undefined;
+    const run = await runOf(lab, vm.ram, disk, {
+      before: async () => {
+        endWatch = await hosts.watch();
+      },
+      after: async () => {
+        strain = await endWatch?.();
+      },
+    });
+    const move = await moveByAgents(run, hosts.cluster, {
+      dataPath,
+      ...(vm.disk && { disks: 'copy' }),
+    });
+    assert(strain !== undefined, 'the agents were watched');
+    return { ...move, strain };
+  });
+}
+
+/** With private RAM, because QEMU would allocate all of a shared file. */
+export async function migrateByQemu(lab: SizeLab, ram: Extent): Promise<VmMove> {
+  return await moveByQemu(await runOf(lab, ram, []), ONE_STREAM);
+}
+
+interface Hooks {
+  before(): Promise<void>;
+  after(): Promise<void>;
+}
+
+async function runOf(
+  { qemu, folder }: SizeLab,
+  ram: Extent,
+  more: readonly string[],
+  hooks?: Hooks,
+): Promise<VmRun> {
+  const firmware = join(folder, 'counter.bin');
+  await runScript('guests/counter.mjs', firmware, 'counter', 'SLEEPS=1');
+  const size = `${ram.sizeBytes / MIB}M`;
+  const args = withOneSerialFile([
+    ...['-machine', 'q35,memory-backend=ram0', '-accel', 'tcg,tb-size=8', '-m', size],
+    ...['-object', `memory-backend-memfd,id=ram0,size=${size},reserve=off,share=on`],
+    ...['-nodefaults', '-display', 'none', '-serial', 'file:@RUN@/serial', '-bios', firmware],
+    ...more,
+  ]);
+  runCount += 1;
+  const name = `vm${runCount}`;
+  return {
+    vm: { qemu, args, statePath: '', memoryBytes: ram.sizeBytes, isSparse: true },
+    hosts: { addressB: '127.0.0.1', enterB: [] },
+    folder,
+    name,
+    maxDowntimeMs: DOWNTIME_LIMIT_MS,
+    witness: () => {
+      const ticks = tickWitness(serialFolderOf(folder, name));
+      return {
+        before: async () => {
+          fillRam(qemusOf(folder, name)[0] ?? 0, ram);
+          await ticks.before();
+          await hooks?.before();
+        },
+        after: async () => {
+          await hooks?.after();
+          return await ticks.after();
+        },
+        close: ticks.close,
+      };
+    },
+  };
+}
+
+function fillRam(pid: number, ram: Extent): void {
+  const address = ramAddress(pid, ram.sizeBytes);
+  assert(address !== null, "QEMU's RAM can be written from outside, which needs root");
+  const fd = openSync(`/proc/${pid}/mem`, 'r+');
+  try {
+    fill(fd, Number(address), ram);
+  } finally {
+    closeSync(fd);
+  }
+}
+
+function createDisk(path: string, disk: Extent): void {
+  const fd = openSync(path, 'w');
+  try {
+    ftruncateSync(fd, disk.sizeBytes);
+    fill(fd, 0, disk);
+    fsyncSync(fd);
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** Leaves the first piece alone, which is the guest's own. */
+function fill(fd: number, start: number, { sizeBytes, usedBytes }: Extent): void {
+  const noise = createCipheriv('aes-128-ctr', randomBytes(16), Buffer.alloc(16));
+  const zeros = Buffer.alloc(PIECE_BYTES);
+  const places = Math.floor(sizeBytes / PIECE_BYTES) - 1;
+  const pieces = Math.min(places, Math.round(usedBytes / PIECE_BYTES));
+  for (let piece = 0; piece < pieces; piece += 1) {
+    const position = start + (1 + Math.floor((piece * places) / pieces)) * PIECE_BYTES;
+    const written = writeSync(fd, noise.update(zeros), 0, PIECE_BYTES, position);
+    assert(written === PIECE_BYTES, 'a piece is written whole');
+  }
+}
+
+/** The largest file of at most `sizeBytes` that the file system of `folder` allows, in whole GiB. */
+export function largestDiskBytes(folder: string, sizeBytes: number): number {
+  const path = join(folder, 'largest');
+  const fd = openSync(path, 'w');
+  try {
+    for (let bytes = sizeBytes; ; bytes -= GIB) {
+      try {
+        ftruncateSync(fd, bytes);
+        return bytes;
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'EFBIG') throw error;
+      }
+    }
+  } finally {
+    closeSync(fd);
+    rmSync(path);
+  }
+}
