@@ -1,9 +1,10 @@
 /**
  * The actor that sends requests about VMs to other hosts. Every call completes: with an answer, a
- * lost link or a timeout.
+ * lost link or a timeout. The timeout starts again when the peer reports progress.
  */
 
 import { dwcp } from '#wire';
+import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
 import {
   type Completion,
   DwcpError,
@@ -25,12 +26,15 @@ interface Call {
   readonly request: unknown;
   readonly timeoutMs?: number | undefined;
   readonly done: Completion<unknown>;
+  readonly onProgress?: (() => void) | undefined;
 }
 
 export type CallNews =
   | PeerNews
   | Call
   | { readonly type: 'late'; readonly id: string }
+  /** A process of this VM is slow to start or exit here, but has made progress. */
+  | { readonly type: 'progress'; readonly vm: string }
   | {
       readonly type: 'served';
       readonly id: string;
@@ -44,11 +48,17 @@ export interface CallParts {
   readonly serve: (request: unknown, done: Completion<unknown>) => void;
 }
 
+interface Follower {
+  readonly peer: string;
+  readonly id: string;
+  readonly vm: unknown;
+}
+
 type Context = ActorContext<CallNews>;
 
 /**
- * How long to wait for a peer's answer. It is long enough for the peer to start a QEMU, and shorter
- * than the command line's timeout of 30 s.
+ * How long to wait for a peer's answer or report of progress. It is longer than the peer waits for a
+ * QEMU that hangs, and shorter than the command line's timeout of 30 s.
  */
 const ANSWER_WITHIN_MS = 25_000;
 const OPEN_MAX = 1_024;
@@ -67,7 +77,9 @@ export function callActor(parts: CallParts): SpawnOptions<Calls, CallNews> {
 
 class Calls {
   readonly #parts: CallParts;
-  readonly #open = new Map<string, Call>();
+  readonly #open = new Map<string, Call & { readonly sentUs: number }>();
+  /** The calls being served whose callers take reports of progress, by peer and id. */
+  readonly #followers = new Map<string, Follower>();
   #serving = 0;
 
   constructor(parts: CallParts) {
@@ -86,18 +98,31 @@ class Calls {
         return;
       case 'envelope':
         return this.#heard(news.peer, news.envelope.body ?? new Uint8Array(), context);
+      case 'progress':
+        for (const { peer, id, vm } of this.#followers.values())
+          if (vm === news.vm) this.#send(peer, { id, isProgress: true }, context);
+        return;
       case 'served':
         this.#serving -= 1;
+        this.#followers.delete(`${news.peer} ${news.id}`);
         return this.#send(news.peer, { id: news.id, ...answerToWire(news.outcome) }, context);
     }
   }
 
   #call(call: Call, context: Context): void {
-    const { id, peer, request, timeoutMs = ANSWER_WITHIN_MS } = call;
+    const { id, peer, request, onProgress } = call;
     if (this.#open.size >= OPEN_MAX) return this.#end(call, failed(tooManyCalls()), context);
-    this.#open.set(id, call);
-    context.setTimer(id, context.nowUs() + timeoutMs * 1000, { type: 'late', id });
-    this.#send(peer, { id, requestJson: JSON.stringify(request) }, context);
+    this.#open.set(id, { ...call, sentUs: context.nowUs() });
+    awaitAnswer(call, context);
+    const follows = onProgress && { takesProgress: true };
+    this.#send(peer, { id, requestJson: JSON.stringify(request), ...follows }, context);
+  }
+
+  #progressed(call: Call & { readonly sentUs: number }, context: Context): void {
+    const { onProgress, sentUs } = call;
+    if (onProgress === undefined || context.nowUs() - sentUs > PROGRESS_MS_MAX * 1000) return;
+    awaitAnswer(call, context);
+    context.effect(onProgress);
   }
 
   #heard(peer: string, body: Uint8Array, context: Context): void {
@@ -106,18 +131,21 @@ class Calls {
     const { id, requestJson } = wire;
     if (requestJson === '') {
       const call = this.#open.get(id);
-      if (call?.peer === peer) this.#end(call, answerFromWire(wire), context);
+      if (call?.peer !== peer) return;
+      if (wire.isProgress) this.#progressed(call, context);
+      else this.#end(call, answerFromWire(wire), context);
     } else if (this.#serving < OPEN_MAX) {
       this.#serving += 1;
+      const request = readJson(requestJson);
+      if (wire.takesProgress)
+        this.#followers.set(`${peer} ${id}`, { peer, id, vm: Object(request).vm });
       const done = context.completion<unknown>((outcome) => ({
         type: 'served',
         id,
         peer,
         outcome,
       }));
-      context.effect(() =>
-        contain((answer) => this.#parts.serve(readJson(requestJson), answer), done),
-      );
+      context.effect(() => contain((answer) => this.#parts.serve(request, answer), done));
     }
   }
 
@@ -136,6 +164,10 @@ class Calls {
   #send(peer: string, wire: dwcp.VmCall.$Properties, context: Context): void {
     context.effect(() => this.#parts.send(peer, dwcp.VmCall.encode(wire).finish()));
   }
+}
+
+function awaitAnswer({ id, timeoutMs = ANSWER_WITHIN_MS }: Call, context: Context): void {
+  context.setTimer(id, context.nowUs() + timeoutMs * 1000, { type: 'late', id });
 }
 
 export function unanswered(peer: string): DwcpError {

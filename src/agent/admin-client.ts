@@ -34,6 +34,7 @@ import type {
 import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
 import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
 import type { HostPort } from '../ports/transport.ts';
+import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
@@ -61,8 +62,9 @@ import {
 } from './plan-wire.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
-/** A start has several steps, such as a trial of QEMU, and the agent allows each up to 25 s. */
-const START_WITHIN_MS = 120_000;
+const PROBE_EVERY_MS = 10_000;
+/** The agent follows a slow process itself. The rest covers other steps, such as a trial of QEMU. */
+const PROCESS_WITHIN_MS = PROGRESS_MS_MAX + 120_000;
 /**
  * The size limit of a reply. gRPC's default of 4 MiB is too small: VM definitions alone may take 8
  * MiB, and lists grow with the cluster.
@@ -148,7 +150,7 @@ export class AdminClient {
   async startGuest(kind: string, name: string, options: object): Promise<GuestStatus> {
     const optionsJson = JSON.stringify(options);
     return guestFromWire(
-      await this.#call(adminMethods.startGuest, { kind, name, optionsJson }, START_WITHIN_MS),
+      await this.#callSlow(adminMethods.startGuest, { kind, name, optionsJson }),
     );
   }
 
@@ -223,11 +225,12 @@ export class AdminClient {
 
   /** Resolves with the host on which the VM was started. */
   async startVm(vm: string, host = ''): Promise<string> {
-    return (await this.#call(adminMethods.startVm, { vm, host }, START_WITHIN_MS)).host;
+    return (await this.#callSlow(adminMethods.startVm, { vm, host })).host;
   }
 
   async stopVm(vm: string, force = false, alreadyOff = false): Promise<string> {
-    return (await this.#call(adminMethods.stopVm, { vm, force, alreadyOff })).host;
+    const [method, request] = [adminMethods.stopVm, { vm, force, alreadyOff }];
+    return (await (force ? this.#callSlow(method, request) : this.#call(method, request))).host;
   }
 
   async setRules(vm: string, rules: VmRules | null): Promise<void> {
@@ -332,25 +335,35 @@ export class AdminClient {
     this.#client.close();
   }
 
+  /** Waits for a process to start or exit, for as long as the agent answers other calls. */
+  #callSlow<Q extends MessageClass, A extends MessageClass>(
+    method: AdminMethod<Q, A>,
+    request: Parameters<Q['encode']>[0],
+  ): Promise<ReturnType<A['decode']>> {
+    const silence = new AbortController();
+    const probe = (): unknown => this.migrations().catch((error) => silence.abort(error));
+    const probes = setInterval(probe, PROBE_EVERY_MS);
+    const answer = this.#call(method, request, PROCESS_WITHIN_MS, silence.signal);
+    return answer.finally(() => clearInterval(probes));
+  }
+
   #call<Q extends MessageClass, A extends MessageClass>(
     method: AdminMethod<Q, A>,
     request: Parameters<Q['encode']>[0],
     withinMs: number = ANSWER_WITHIN_MS,
+    signal?: AbortSignal,
   ): Promise<ReturnType<A['decode']>> {
     const { path, requestSerialize, responseDeserialize } = method;
     const deadline = Date.now() + withinMs;
     return new Promise((resolve, reject) => {
-      this.#client.makeUnaryRequest<Parameters<Q['encode']>[0], ReturnType<A['decode']>>(
-        path,
-        requestSerialize,
-        responseDeserialize,
-        request,
-        { deadline },
-        (error, value) => {
-          if (error !== null) reject(fromGrpcError(error, this.#address));
-          else if (value !== undefined) resolve(value);
-        },
-      );
+      const call = this.#client.makeUnaryRequest<
+        Parameters<Q['encode']>[0],
+        ReturnType<A['decode']>
+      >(path, requestSerialize, responseDeserialize, request, { deadline }, (error, value) => {
+        if (error !== null) reject(signal?.reason ?? fromGrpcError(error, this.#address));
+        else if (value !== undefined) resolve(value);
+      });
+      signal?.addEventListener('abort', () => call.cancel());
     });
   }
 }

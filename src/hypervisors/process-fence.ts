@@ -2,8 +2,11 @@
  * Freezes a VM's process with SIGSTOP and confirms that it is frozen, which requires seeing every
  * thread stopped. PIDs are reused, so a process is identified by PID and start time.
  */
+
 import { readdirSync, readFileSync } from 'node:fs';
+import type { OnProgress } from '../ports/vmm/progress.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { watchProgress } from './process-progress.ts';
 
 export interface ProcessIdentity {
   readonly pid: number;
@@ -12,8 +15,11 @@ export interface ProcessIdentity {
 }
 
 const STOP_TIMEOUT_MS = 5_000;
-const EXIT_TIMEOUT_MS = 10_000;
+/** Freeing a large VM's memory takes longer, but shows as processor time. */
+const EXIT_STALL_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
+/** After its first second, a wait is not worth a thousand looks a second. */
+const SLOW_POLL = { afterMs: 1_000, intervalMs: 20 };
 const THAW_AGAIN_MS = 10;
 const CEPH_THREAD =
   /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
@@ -156,16 +162,26 @@ function keyOf({ pid, startTicks }: ProcessIdentity): string {
 }
 
 /** SIGKILL; done when the process has exited, at once when it was gone already. */
-export function kill(identity: ProcessIdentity, done: Completion<void>): void {
+export function kill(
+  identity: ProcessIdentity,
+  done: Completion<void>,
+  onProgress?: OnProgress,
+): void {
   cancelThaw(identity);
   signal(identity, 'SIGKILL');
+  let isOverdue = false;
+  const onOverdue = (): void => {
+    isOverdue = true;
+  };
+  const limit = { stallMs: EXIT_STALL_MS, onOverdue };
+  const endWatch = watchProgress({ pid: () => identity.pid, onProgress, limit });
   pollUntil(
-    { holds: () => !isAlive(identity), isPossible: () => true },
-    {
-      timeoutMs: EXIT_TIMEOUT_MS,
-      complaint: `process ${identity.pid} did not exit after SIGKILL`,
+    { holds: () => !isAlive(identity), isPossible: () => !isOverdue },
+    { timeoutMs: Infinity, complaint: `process ${identity.pid} did not exit after SIGKILL` },
+    (outcome) => {
+      endWatch();
+      done(outcome);
     },
-    done,
   );
 }
 
@@ -189,10 +205,11 @@ export function pollUntil(
   { timeoutMs, complaint }: { readonly timeoutMs: number; readonly complaint: string },
   done: Completion<void>,
 ): void {
-  const deadlineMs = performance.now() + timeoutMs;
+  const beganMs = performance.now();
   const poll = (): void => {
     if (holds()) return done(succeeded(undefined));
-    if (!isPossible() || performance.now() > deadlineMs) {
+    const waitedMs = performance.now() - beganMs;
+    if (!isPossible() || waitedMs > timeoutMs) {
       return done(
         failed(
           new DwcpError('ERR_DWCP_GUEST_FAILED', complaint, {
@@ -201,7 +218,7 @@ export function pollUntil(
         ),
       );
     }
-    setTimeout(poll, POLL_INTERVAL_MS);
+    setTimeout(poll, waitedMs < SLOW_POLL.afterMs ? POLL_INTERVAL_MS : SLOW_POLL.intervalMs);
   };
   setImmediate(poll);
 }

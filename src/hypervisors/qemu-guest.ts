@@ -80,7 +80,7 @@ export type QemuGuestOptions = {
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
   const open = async (host: GuestHost): Promise<Guest> => {
-    const { dataDir, directUnderKvm = DIRECT_UNDER_KVM } = host;
+    const { dataDir, directUnderKvm = DIRECT_UNDER_KVM, onProgress } = host;
     const runDirectory = makeRunDirectory(dataDir);
     const declared = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
@@ -101,7 +101,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: Inheritance): Promise<RunningQemu> =>
         withConsoles({ vm: name, args }, async (placed) => {
-          const start = { vm: name, qemu, args: placed, runDirectory, descriptors };
+          const start = { vm: name, qemu, args: placed, runDirectory, descriptors, onProgress };
           const account = async () =>
             admitAccount(name, await confinementIn(name, args), isForeign ? qemu.allow : {});
           const withTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
@@ -132,12 +132,12 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
 }
 
 async function launchOwn(
-  start: Pick<NeedyStart, 'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors'>,
+  start: Pick<NeedyStart, 'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors' | 'onProgress'>,
   images: readonly string[],
   isForeign: boolean,
 ): Promise<RunningQemu> {
-  const { vm, qemu, args, runDirectory, descriptors } = start;
-  if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors);
+  const { vm, qemu, args, runDirectory, descriptors, onProgress } = start;
+  if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors, onProgress);
   const confinement = await confinementIn(vm, args);
   if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
   return launchWithNeeds({

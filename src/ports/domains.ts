@@ -4,6 +4,7 @@ import type { WrittenDisk } from '../protocols/vmm/disks/written-disks.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
 import type { DomainId } from './libvirt/daemon.ts';
+import type { OnProgress } from './vmm/progress.ts';
 
 /** Lists libvirt's domains. It is `node.domains`. */
 export interface Domains {
@@ -141,7 +142,13 @@ export interface LocalLibvirt {
    * Starts the domain: from libvirt's own definition if `isHome`, else from the log's. Fails as
    * `attach` does.
    */
-  start(name: string, spec: DomainSpec, isHome: boolean, done: Completion<Guest>): void;
+  start(
+    name: string,
+    spec: DomainSpec,
+    isHome: boolean,
+    done: Completion<Guest>,
+    onProgress?: OnProgress,
+  ): void;
   /**
    * Takes control of a domain that runs or is starting. After `ERR_DWCP_OUTCOME_UNKNOWN` it may be
    * running; after any other error it is off.

@@ -29,6 +29,7 @@ import type { Remarks } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, StorageReads, TransferName } from './transport.ts';
 import type { QemuSettings } from './vmm/host.ts';
+import type { OnProgress } from './vmm/progress.ts';
 import type {
   PostcopyGuest,
   PostcopySource,
@@ -144,6 +145,7 @@ export interface Guest extends Partial<PostcopyGuest> {
 /** The host's settings for opening a guest. */
 export interface GuestHost extends QemuSettings {
   readonly dataDir: string;
+  readonly onProgress?: OnProgress | undefined;
 }
 
 /** Describes a VM to start or adopt. Created by `memoryGuest(...)` or `qemuGuest(...)`. */
@@ -325,6 +327,7 @@ export interface IncomingOptions extends TransferName, StreamDestinationOptions 
    * then says with `isStarting`. Either this or `onFailure` follows, unless the migration ends.
    */
   readonly onStarted?: (reference: GuestReference) => void;
+  readonly onProgress?: OnProgress;
   /**
    * Called when the destination process died and a new one replaced it, which receives all pages
    * again.

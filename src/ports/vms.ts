@@ -7,6 +7,7 @@ import type { Completion, DwcpError } from '../util/errors.ts';
 import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { Content } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
+import type { OnProgress } from './vmm/progress.ts';
 import type { VolumeHost } from './volumes.ts';
 
 /** VM definitions, from which any host can start a VM by name. It is `node.vms`. */
@@ -182,7 +183,10 @@ export interface VmPorts {
     spec: VmSpec,
     done: Completion<Guest>,
     templates?: readonly Template[],
+    onProgress?: OnProgress,
   ) => void;
+  /** Reports the progress of a process that is being killed, until the returned function is called. */
+  readonly watchExit?: (pid: number, onProgress: OnProgress) => () => void;
   /** Absent if all hosts have the same backing files. */
   readonly readTemplates?: (spec: VmSpec, done: Completion<readonly Template[]>) => void;
   /**

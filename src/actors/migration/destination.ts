@@ -243,6 +243,8 @@ export class DestinationSession {
         if (left !== null) return context.effect(() => left.kill(done));
         return context.effect(() => prepared(incoming).discard(done));
       }
+      case 'abandonStart':
+        return context.effect(() => effect.process.abandon?.());
       case 'digests': {
         const { firstPage, pageCount } = effect;
         const done = context.completion<Digests>((outcome) =>
@@ -317,6 +319,7 @@ export class DestinationSession {
       description: descriptionOf(terms, this.#options),
       mayPostcopy: terms.allowPostcopy,
       onFailure: (error) => void onFailure(error),
+      onProgress: (process) => void tell({ type: 'incomingProgress', process }),
       onStarted: (reference) => onProcess({ type: 'incomingStarted', reference }),
       onReplaced: (reference, reason) => onProcess({ type: 'incomingReplaced', reference, reason }),
       onReturn: (data) => {

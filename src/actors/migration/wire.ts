@@ -87,6 +87,8 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       };
     case 'copied':
       return { copied: { migrationId } };
+    case 'starting':
+      return { starting: { migrationId } };
     case 'started':
       return { started: { migrationId } };
     case 'reattach':
@@ -186,6 +188,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   if (envelope.recheck) return { type: 'recheck', serial: envelope.recheck.serial ?? 0 };
   if (envelope.rechecked) return decodeRechecked(envelope.rechecked);
   if (envelope.copied) return { type: 'copied' };
+  if (envelope.starting) return { type: 'starting' };
   if (envelope.started) return { type: 'started' };
   if (envelope.reattach) return { type: 'reattach' };
   if (envelope.regain) return { type: 'regain' };

@@ -3,7 +3,7 @@
  * main thread, which is too slow to do at every step of a plan, or while a VM is paused for
  * switchover.
  */
-import type { HostFacts } from '../../protocols/placement/cluster.ts';
+import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostCapacity } from './own-facts.ts';
 
@@ -27,7 +27,8 @@ export function capacityGauge(
     const isQuiet = [...view.migrations.values()].every(({ phase }) => ENDED.includes(phase));
     if (last !== null && nowUs - readUs < (isQuiet ? LASTS_US : LASTS_DURING_MOVES_US)) return last;
     const { roomBytes, machine } = capacity();
-    const taken = [...view.guests.values()].reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+    const vms = [...view.guests.values(), ...startingVms(view)];
+    const taken = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
     const held = totalOf(heldCopies(view));
     last = { memoryBytes: Math.max(0, roomBytes) + taken + held, machine };
     readUs = nowUs;
@@ -41,6 +42,10 @@ export function heldCopies({ migrations, guests }: NodeView): Readonly<Record<st
     ({ side, hold, guest }) => side === 'destination' && hold !== null && !guests.has(guest),
   );
   return Object.fromEntries(held.map(({ guest, totalBytes }) => [guest, totalBytes]));
+}
+
+export function startingVms({ starting, guests }: NodeView): readonly VmFacts[] {
+  return [...starting.values()].map(({ facts }) => facts).filter(({ name }) => !guests.has(name));
 }
 
 export function totalOf(copies: Readonly<Record<string, number>>): number {

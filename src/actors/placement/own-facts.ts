@@ -7,7 +7,7 @@ import { NEEDS_LIBVIRT } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../view/view.ts';
-import { heldCopies, totalOf } from './capacity-gauge.ts';
+import { heldCopies, startingVms, totalOf } from './capacity-gauge.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
@@ -55,15 +55,18 @@ export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
     moves: [...parts.history.list(nowUs), ...plans.waitingMoves()],
     links: parts.rates.list(nowUs),
     roundTripsMs: roundTrips(view),
-    vms: guests.map((guest) => {
-      const facts = vmFacts(guest, machine, view.machines.get(guest.name) ?? {});
-      const canCheck = guest.kind !== 'memory' && parts.probe !== undefined;
-      return withNeeds(
-        { ...facts, ...(canCheck && { canCheck }) },
-        view.needs.get(guest.name),
-        cpuFeatures,
-      );
-    }),
+    vms: [
+      ...guests.map((guest) => {
+        const facts = vmFacts(guest, machine, view.machines.get(guest.name) ?? {});
+        const canCheck = guest.kind !== 'memory' && parts.probe !== undefined;
+        return withNeeds(
+          { ...facts, ...(canCheck && { canCheck }) },
+          view.needs.get(guest.name),
+          cpuFeatures,
+        );
+      }),
+      ...startingVms(view),
+    ],
   };
 }
 

@@ -17,6 +17,7 @@ import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { sealingName } from '../../protocols/link/sealing.ts';
+import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { askedId } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
@@ -41,6 +42,8 @@ export class NodeView {
    * started.
    */
   readonly silent: Map<string, number> = new Map();
+  /** The VMs that are slow to start here. A quick start never appears. */
+  readonly starting: Map<string, { readonly pid: number; readonly facts: VmFacts }> = new Map();
   /**
    * VMs whose process exited during an outgoing migration. They count as off only once that
    * migration has ended too.

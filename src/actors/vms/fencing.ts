@@ -34,7 +34,7 @@ export type FencingNews =
   | { readonly type: 'look' | 'watchCommands' }
   | { readonly type: 'commandLate'; readonly run: number }
   | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
-  | Extract<QueueInput, { readonly type: 'tried' }>;
+  | Extract<QueueInput, { readonly type: 'tried' | 'slow' }>;
 
 type Context = ActorContext<FencingNews>;
 
@@ -91,6 +91,7 @@ class FencingActor {
         this.#kills.delete(news.run);
         context.cancelTimer(`command ${news.run}`);
         return this.#stepFence({ ...news, nowUs }, context);
+      case 'slow':
       case 'tried':
         return this.#stepQueue(news, context);
     }

@@ -7,6 +7,7 @@ import type { StartNodeOptions } from '../../api.ts';
 import { domainFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
 import { memoryGuest } from '../../hypervisors/memory-guest.ts';
 import { requireMounts } from '../../hypervisors/mounts.ts';
+import { watchProgress } from '../../hypervisors/process-progress.ts';
 import { readTemplates, refuseOtherTemplates } from '../../hypervisors/qemu/disks/templates.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu-guest.ts';
@@ -48,11 +49,12 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
         await checkBoot({ dataDir, qemu: qemu ?? DEFAULT_QEMU, network }, vm, spec.args);
         await refuseOtherTemplates(vm, spec.args, templates);
       }, done),
-    open: (vm, spec, done, templates = []) =>
+    open: (vm, spec, done, templates = [], onProgress) =>
       complete(async () => {
         if (spec.kind === 'qemu') await refuseOtherTemplates(vm, spec.args, templates);
-        return handle(vm, spec).open({ dataDir, qemu, directUnderKvm });
+        return handle(vm, spec).open({ dataDir, qemu, directUnderKvm, onProgress });
       }, done),
+    watchExit: (pid, onProgress) => watchProgress({ pid: () => pid, onProgress }),
     readTemplates: (spec, done) =>
       complete(
         async () => (spec.kind === 'qemu' ? readTemplates(spec.args, spec.sharedDisks) : []),

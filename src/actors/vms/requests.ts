@@ -49,6 +49,11 @@ export function readRequest(said: unknown): Outcome<VmRequest> {
   );
 }
 
+/** Whether the answer waits for a process to start or to exit. */
+export function mayBeSlow(request: object): request is VmRequest {
+  return ['start', 'restart', 'inherit', 'stop'].includes(Object(request).type);
+}
+
 const proofSchema = z.object({ owner: name, epoch: amount.int(), bootCount: amount.optional() });
 
 export function readProof(answer: unknown): Outcome<FenceProof> {

@@ -6,6 +6,7 @@ import {
   CRASHES_MAX,
   type LoopEffect,
   RestartLoop,
+  type Slow,
   type Tried,
 } from '../../protocols/vms/restart/loop.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
@@ -26,6 +27,7 @@ export interface RestartParts extends Pick<FencingParts, 'warn' | 'showObstacle'
 }
 
 export type RestartMessage =
+  | Slow
   | Tried
   | { readonly type: 'poll' }
   | { readonly type: 'reported'; readonly vm: string; readonly isDone: boolean };
@@ -38,7 +40,7 @@ const REPORTS_AT_ONCE = 32;
 export function restartActor(parts: RestartParts): SpawnOptions<Restarts, RestartMessage> {
   return {
     name: 'restarts',
-    // One waiting poll serves for all.
+    // One waiting poll serves for all, and a slow start is reported again.
     mailboxLimit: 1,
     initialState: (context) => new Restarts(parts, context),
     behavior: (actor, message, context) => {

@@ -8,6 +8,7 @@ import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { NO_RULES } from '../../ports/placement.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
+import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../protocols/vms/boot.ts';
@@ -33,6 +34,7 @@ import { DEFINITIONS, type Definition, factsOf } from '../definitions/definition
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
+import { askAll } from './ask-all.ts';
 import { definitionOf, maybeCoveredImages, unloggedSnapshot } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatch } from './domains/watch.ts';
@@ -41,8 +43,9 @@ import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts'
 import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
-import { readProof, readRequest } from './requests.ts';
-import { restartActor } from './restarts.ts';
+import { mayBeSlow, readProof, readRequest } from './requests.ts';
+import { type RestartMessage, restartActor } from './restarts.ts';
+import { SlowProcesses } from './slow-processes.ts';
 
 export interface VmsParts
   extends KnowledgeParts,
@@ -68,11 +71,17 @@ export class SpawnedVms {
   readonly #procedures: ActorRef<ProcedureNews>;
   readonly #calls: ActorRef<CallNews>;
   readonly #fencing: ActorRef<FencingNews>;
+  readonly #restarts: ActorRef<RestartMessage> | null;
+  readonly #slow: SlowProcesses;
 
   constructor(host: ActorHost, parts: VmsParts) {
     const { ownership, links, router, ports, ends, warn } = parts;
     this.#parts = parts;
     this.#definitions = new Shelf(parts, DEFINITIONS);
+    this.#slow = new SlowProcesses(parts, (vm) => {
+      this.#calls.tell({ type: 'progress', vm });
+      this.#passOver(vm);
+    });
     this.domains = new HostDomains({
       ...parts,
       definitions: this.#definitions,
@@ -105,7 +114,7 @@ export class SpawnedVms {
     const unseenDomains = (): readonly string[] => domains.runningHere(parts.view.guests);
     this.shutdown = host.spawn(shutdownActor({ ...parts, settings, unseenDomains }));
     const run = this.run.bind(this);
-    if (ends !== null) host.spawn(restartActor({ ...parts, known, ends, run, showObstacle }));
+    this.#restarts = ends && host.spawn(restartActor({ ...parts, known, ends, run, showObstacle }));
     if (ports.domains === undefined) return;
     host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
   }
@@ -160,6 +169,12 @@ export class SpawnedVms {
     });
   }
 
+  /** Failovers and restarts take turns, but none waits for a VM that is slow to start. */
+  #passOver(vm: string): void {
+    this.#fencing.tell({ type: 'slow', vm });
+    this.#restarts?.tell({ type: 'slow', vm });
+  }
+
   #showObstacle(vm: string, obstacle: string): void {
     const { self: host, applied, ownership } = this.#parts;
     const command = { type: 'waits', vm, host, obstacle } as const;
@@ -189,7 +204,7 @@ export class SpawnedVms {
       case 'ask':
         return this.#ask(action.host, action.request, done);
       case 'askAll':
-        return this.#askAll(action, done);
+        return askAll(action, this.#ask.bind(this), done);
       case 'putDefinition':
         return this.#put(vm, action, (put) => {
           const { volumes } = this.#parts;
@@ -239,8 +254,11 @@ export class SpawnedVms {
         return tell(node, { ...action, done }, done);
       case 'unregister':
         return adoption.giveUp(vm, action.isConfirmedOff, done);
-      case 'stopGuest':
-        return tell(node, { type: 'stopGuest', guestName: vm, force: action.force, done }, done);
+      case 'stopGuest': {
+        const stop = (done: Completion<void>): void =>
+          tell(node, { ...action, guestName: vm, done }, done);
+        return this.#slow.stop(vm, action.force, stop, done);
+      }
       default:
         return this.domains.perform(vm, action, answer);
     }
@@ -327,19 +345,24 @@ export class SpawnedVms {
     const { spec } = action;
     const problem = this.#check(vm, action.spec);
     if (problem !== null) return done(failed(problem));
-    const open = (opened: Completion<Guest>): void => runPlainSteps(this.#open(vm, action), opened);
-    adoption.adopt({ name: vm, open, isDomain: spec.kind === 'libvirt' }, done);
+    const adopt = (onProgress: OnProgress, adopted: Completion<unknown>): void => {
+      const open = (opened: Completion<Guest>): void =>
+        runPlainSteps(this.#open(vm, action, onProgress), opened);
+      adoption.adopt({ name: vm, open, isDomain: spec.kind === 'libvirt' }, adopted);
+    };
+    this.#slow.start(vm, spec, adopt, done);
   }
 
-  *#open(vm: string, action: BootAction): Steps<Guest> {
+  *#open(vm: string, action: BootAction, onProgress: OnProgress): Steps<Guest> {
     const { spec } = action;
     // A failover's check came before the fencing, while the old process could still write.
     if (action.isChecked) yield* this.#checkOverlays(vm, spec);
     const refusal = refusalToOpen(vm, action, this.known);
     if (refusal !== null) throw refusal;
     return yield* call<Guest>((opened) => {
-      if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened);
-      else this.#parts.ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates);
+      if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened, onProgress);
+      else
+        this.#parts.ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates, onProgress);
     });
   }
 
@@ -356,36 +379,14 @@ export class SpawnedVms {
   ): void {
     const { view, random } = this.#parts;
     if (!view.links.has(peer)) return done(failed(unanswered(peer)));
-    tell(
-      this.#calls,
-      { type: 'call', id: randomHex(random, 8), peer, request, timeoutMs, done },
-      done,
-    );
-  }
-
-  #askAll(action: PortAction & { type: 'askAll' }, done: Completion<void>): void {
-    const { hosts, request, isStrict, failsWith, timeoutMs } = action;
-    let outcome = succeeded<void>(undefined);
-    let left = hosts.length;
-    if (left === 0) return done(succeeded(undefined));
-    for (const host of hosts) {
-      const answered: Completion<unknown> = (answer) => {
-        if (!answer.ok && answer.error.code === failsWith) outcome = answer;
-        if (isStrict && !answer.ok) outcome = failed(onHost(host, answer.error));
-        left -= 1;
-        if (left === 0) done(outcome);
-      };
-      this.#ask(host, request, answered, timeoutMs);
-    }
+    const id = randomHex(random, 8);
+    const onProgress = mayBeSlow(request) ? () => this.#passOver(request.vm) : undefined;
+    tell(this.#calls, { type: 'call', id, peer, request, timeoutMs, onProgress, done }, done);
   }
 }
 
 function admitted(isCertain: boolean): VmInput {
   return { type: 'admitted', isCertain };
-}
-
-function onHost(host: string, { code, message, hint }: DwcpError): DwcpError {
-  return new DwcpError(code, `on ${host}: ${message}`, hint === null ? {} : { hint });
 }
 
 function noAgent(host: string): DwcpError {

@@ -94,6 +94,7 @@ export function* prepareDomain(
   });
   let socket: StreamSocket | null = null;
   let memory: ArrivingMemory | null = null;
+  let endWatch: (() => void) | undefined;
   try {
     yield* dropLeftover(job.connection, id);
     // libvirt deletes the TPM state of a transient domain that fails to arrive, even a shared one.
@@ -103,6 +104,7 @@ export function* prepareDomain(
     const destination_xml = formatXml(withMigrationId(keepingTpm(live), options.migrationId));
     const parameters = { destination_xml, migrate_uri: socket.uri };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
+    endWatch = host.watchStart?.(name, options.onProgress);
     const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
     yield* receiveMetadata(host, options.description, snapshots);
     const qemu = host.findQemu(name, uuid);
@@ -127,6 +129,8 @@ export function* prepareDomain(
     host.notes.remove(name);
     host.snapshots.remove(uuid);
     throw error;
+  } finally {
+    endWatch?.();
   }
 }
 

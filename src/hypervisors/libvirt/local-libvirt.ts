@@ -19,6 +19,7 @@ import {
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
 import type { FindUnmet } from '../../ports/vmm/needs.ts';
+import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { writtenFiles } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
@@ -40,6 +41,7 @@ export interface LocalLibvirtParts
   readonly hook: DomainHook;
   readonly findUnmet: FindUnmet;
   readonly findQemu: DomainHost['findQemu'];
+  readonly watchStart?: DomainHost['watchStart'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;
@@ -155,8 +157,18 @@ export class HostLibvirt implements LocalLibvirt {
     });
   }
 
-  start(name: string, spec: DomainSpec, isHome: boolean, done: Completion<Guest>): void {
-    runSteps(this.#parts.clock, this.#start(name, spec, isHome), done);
+  start(
+    name: string,
+    spec: DomainSpec,
+    isHome: boolean,
+    done: Completion<Guest>,
+    onProgress?: OnProgress,
+  ): void {
+    const endWatch = this.#parts.watchStart?.(name, onProgress);
+    runSteps(this.#parts.clock, this.#start(name, spec, isHome), (started) => {
+      endWatch?.();
+      done(started);
+    });
   }
 
   attach(name: string, sharedDisks: readonly string[], done: Completion<Guest>): void {

@@ -1,12 +1,22 @@
 /** Starts QEMU in its own session, so that the agent's exit sends it neither SIGHUP nor SIGCONT. */
+
 import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
+import { type OnProgress, PROGRESS_MS_MAX } from '../../ports/vmm/progress.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
+import { attempt } from '../../util/steps.ts';
 import { leaveOurGroup } from '../control-group.ts';
-import { identifyProcess, isAlive, type ProcessIdentity, pollUntil } from '../process-fence.ts';
+import {
+  identifyProcess,
+  isAlive,
+  kill,
+  type ProcessIdentity,
+  pollUntil,
+} from '../process-fence.ts';
+import { type Overdue, watchProgress } from '../process-progress.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
 import { listenForReady } from './ready.ts';
 import { RUN_DIRECTORY } from './run-directory.ts';
@@ -19,7 +29,8 @@ export interface RunningQemu {
 /** The QEMU on the PATH. */
 export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: [], env: {} };
 
-const START_WITHIN_MS = 20_000;
+/** How long a starting QEMU may go without progress. */
+const START_STALL_MS = 20_000;
 /** The time that QEMU gets to exit after closing its socket. */
 const END_WITHIN_MS = 2_000;
 const LOG_BYTES_SHOWN = 800;
@@ -43,6 +54,7 @@ export async function launchQemu(
   runDirectory: string,
   folder: string = '',
   inherited: readonly number[] = [],
+  onProgress?: OnProgress,
 ): Promise<RunningQemu> {
   mkdirSync(runDirectory, { recursive: true, mode: 0o700 });
   const qmpPath = join(runDirectory, 'qmp');
@@ -56,7 +68,7 @@ export async function launchQemu(
   });
   const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
   const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
-  const start = { command, env: qemu.env, runDirectory, folder, inherited };
+  const start = { command, env: qemu.env, runDirectory, folder, inherited, onProgress };
   return { process: await spawnUntil(ready.answered, start).finally(ready.close), qmpPath };
 }
 
@@ -66,6 +78,7 @@ interface Start {
   readonly runDirectory: string;
   readonly folder: string;
   readonly inherited: readonly number[];
+  readonly onProgress: OnProgress | undefined;
 }
 
 /**
@@ -85,14 +98,20 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<Process
   });
   closeSync(log);
   child.unref();
-  let timer: NodeJS.Timeout | undefined;
+  const abandon = (): void => void child.kill('SIGKILL');
+  const isExited = (): boolean => child.exitCode !== null || child.signalCode !== null;
+  let endWatch = (): void => {};
   const failure = new Promise<DwcpError>((resolve) => {
     const missing = (cause: Error): void => resolve(notFound(command[0] ?? '', cause));
-    timer = setTimeout(() => resolve(notStarted(runDirectory)), START_WITHIN_MS);
+    endWatch = watchProgress({
+      pid: () => child.pid ?? null,
+      onProgress: ({ pid }) => start.onProgress?.({ pid, abandon }),
+      limit: { stallMs: START_STALL_MS, onOverdue: (why) => resolve(overdue(why, runDirectory)) },
+    });
     child.on('error', missing);
-    child.on('exit', (status) => {
+    child.on('exit', (status, signal) => {
       if (isGated && CANNOT_RUN.includes(status ?? 0)) missing(new Error(stderrTail(runDirectory)));
-      else resolve(notStarted(runDirectory));
+      else resolve(signal === 'SIGKILL' ? killed(runDirectory) : notStarted(runDirectory));
     });
   });
   const { pid } = child;
@@ -100,21 +119,47 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<Process
   // Ignore write errors: if the waiting shell died, its exit reports that.
   child.stdin?.on('error', () => {}).end('\n');
   const error = await Promise.race([isReady, failure]);
-  clearTimeout(timer);
+  endWatch();
   try {
     const found = error ? null : identifyProcess(pid ?? 0);
     if (found === null) throw error ?? notStarted(runDirectory);
     return found;
   } catch (cause) {
-    child.kill('SIGKILL');
+    // An exiting process has no command line, so nobody could find it later and wait for it.
+    const left = isExited() ? null : attempt(() => identifyProcess(pid ?? 0));
+    abandon();
+    const identity = left?.ok ? left.value : null;
+    if (identity !== null) await new Promise((ended) => kill(identity, ended, start.onProgress));
     throw cause;
   }
 }
 
 function notStarted(runDirectory: string): DwcpError {
-  const why = stderrTail(runDirectory) || 'it never answered, and its log is empty';
+  const why = stderrTail(runDirectory) || 'it exited, and its log is empty';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${why}`, {
     hint: 'This host may lack a device, a file or a permission that the VM needs.',
+  });
+}
+
+function overdue(why: Overdue, runDirectory: string): DwcpError {
+  const [what, hint] =
+    why === 'stalled'
+      ? [
+          `it made no progress for ${START_STALL_MS / 1000} s`,
+          'It used no processor time and took no memory, so it was waiting: probably for storage, or for the other end of a socket or pipe.',
+        ]
+      : [
+          `it was still busy after ${PROGRESS_MS_MAX / 60_000} minutes, which is the limit`,
+          'If it preallocates its RAM, give the memory backend more prealloc-threads, or huge pages.',
+        ];
+  const message = `QEMU did not start, and was killed because ${what}${asSaid(runDirectory)}`;
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', message, { hint });
+}
+
+function killed(runDirectory: string): DwcpError {
+  const what = `QEMU did not start, because it was killed${asSaid(runDirectory)}`;
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+    hint: 'Check the kernel log for an out-of-memory kill.',
   });
 }
 

@@ -11,6 +11,7 @@ import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmet } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
+import type { OnProgress } from '../vmm/progress.ts';
 import type { MemoryDigests, RamDigests } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
@@ -41,6 +42,8 @@ export interface DomainHost {
    * `uuid`, any domain of that name counts.
    */
   findQemu(name: string, uuid?: string): ProcessId | null;
+  /** Reports the progress of the QEMU that libvirt is starting, until the returned function is called. */
+  readonly watchStart?: (name: string, onProgress: OnProgress | undefined) => () => void;
   /** Marks this agent's keepers for a domain. It stays the same when the agent restarts. */
   keeperLabel(name: string): string;
   /** The living keepers with this label. Throws if it cannot tell. */

@@ -16,6 +16,7 @@ import {
   loaded,
   prepare,
   prepared,
+  progressed,
   recheck,
   rechecked,
   replaced,
@@ -147,6 +148,8 @@ function take(state: DestinationState, input: DestinationInput): void {
       return afterDiscard(state, input.outcome);
     case 'digests':
       return compare(state, input.firstPage, input.outcome);
+    case 'incomingProgress':
+      return progressed(state, input.process);
     case 'incomingStarted':
       return started(state, input.reference);
     case 'incomingReplaced':

@@ -17,7 +17,7 @@ import { protocolViolation } from './errors.ts';
 import { cancel, fail, peerGaveUp } from './source/abort.ts';
 import { needsChoice, provesNeverRan } from './source/claimed-copy.ts';
 import { askPeer, unconfirmed } from './source/confirmation.ts';
-import { peerStarted } from './source/early-start.ts';
+import { notPrepared, peerProgressed, peerStarted } from './source/early-start.ts';
 import { fenceStored, guestFenced, storageFlushed } from './source/fence.ts';
 import {
   abandonRecheck,
@@ -258,6 +258,8 @@ function receive(state: SourceState, message: MigrationMessage): void {
   switch (message.type) {
     case 'prepareReply':
       return prepared(state, message);
+    case 'starting':
+      return peerProgressed(state);
     case 'started':
       return peerStarted(state);
     case 'rechecked':
@@ -359,7 +361,7 @@ function timer(state: SourceState, id: string): void {
   // Ignore this timeout while the link is down. The separate timer for reconnecting then decides
   // when to give up.
   if (id === 'prepare' && (isAsking || state.isPeerStarting) && state.cut === null) {
-    return fail(state, timedOut(`${to} did not answer the preflight check in time`));
+    return fail(state, notPrepared(state));
   }
   if (id === 'loaded' && state.phase === 'awaitLoaded') {
     return fail(state, timedOut(`${to} did not load "${state.options.terms.guestName}" in time`));

@@ -122,6 +122,8 @@ export type MigrationMessage =
    * should repeat its last message, which may have been lost.
    */
   | { readonly type: 'reattach' }
+  /** The destination's process is slow to start, but has made progress since the last such message. */
+  | { readonly type: 'starting' }
   /** The destination's process, which was still starting at `prepareReply`, now waits for the VM. */
   | { readonly type: 'started' }
   /**

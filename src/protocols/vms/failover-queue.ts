@@ -13,6 +13,8 @@ export type QueueInput =
    * while a round is running.
    */
   | { readonly type: 'due'; readonly hosts: readonly string[] }
+  /** The VM is slow to start. The round goes on, and the VM's `tried` comes later. */
+  | { readonly type: 'slow'; readonly vm: string }
   | { readonly type: 'tried'; readonly vm: string; readonly outcome: Outcome<void> };
 
 export type QueueEffect =
@@ -35,6 +37,9 @@ export class FailoverQueue {
   readonly #phases = new Phases<Phase>('the failover queue', TRANSITIONS, 'idle');
   #round: string[] = [];
   #rounds = 0;
+  /** The VM whose turn it is. */
+  #current: string | null = null;
+  readonly #slow = new Set<string>();
   /** The round from which each host that nobody could fence is tried again. */
   readonly #retryRounds = new Map<string, number>();
   /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
@@ -47,11 +52,20 @@ export class FailoverQueue {
 
   step(input: QueueInput): readonly QueueEffect[] {
     if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input.hosts) : [];
-    this.#phases.enter('idle');
+    if (input.type === 'slow') return this.#passOver(input.vm);
     const { vm, outcome } = input;
+    if (this.#slow.delete(vm)) return this.#warning(vm, outcome);
+    this.#phases.enter('idle');
     const isUnfenced = !outcome.ok && outcome.error.code === COMMAND_FAILED;
     const affected = [vm, ...(isUnfenced ? this.#postponeHostOf(vm) : [])];
     return [...affected.flatMap((each) => this.#warning(each, outcome)), ...this.#next()];
+  }
+
+  #passOver(vm: string): readonly QueueEffect[] {
+    if (!this.#phases.is('trying') || vm !== this.#current) return [];
+    this.#slow.add(vm);
+    this.#phases.enter('idle');
+    return this.#next();
   }
 
   /** Returns the other VMs of that host, which leave this round. */
@@ -75,7 +89,7 @@ export class FailoverQueue {
     const entries = hosts.length === 0 ? [] : this.#known.log().list();
     const vms = hosts
       .flatMap((host) => entries.filter(({ owner }) => owner === host))
-      .filter(({ vm }) => !isStopping(vm, this.#known));
+      .filter(({ vm }) => !isStopping(vm, this.#known) && !this.#slow.has(vm));
     if (vms.length === 0) this.#obstacles.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
     this.#rounds += 1;
@@ -92,6 +106,7 @@ export class FailoverQueue {
     const vm = this.#round.shift();
     if (vm === undefined || this.#known.group().leader !== this.#known.self) return [];
     this.#phases.enter('trying');
+    this.#current = vm;
     return [{ type: 'failOver', vm }];
   }
 

@@ -30,8 +30,8 @@ import type { InboxParts } from './inbox.ts';
 /** Concurrent dry runs are limited because each one starts a process at its destination. */
 export const DRY_RUNS_MAX = 16;
 /**
- * The timeout of a dry run. It is longer than the 20 s that QEMU may take to start, and shorter
- * than the command line's timeout of 30 s.
+ * The timeout of a dry run. It is shorter than the command line's timeout of 30 s. The size of the
+ * VM does not matter, because the QEMU of a dry run allocates no RAM ahead.
  */
 const ANSWER_WITHIN_US = 25_000_000;
 const LINK_LOOK_US = 100_000;

@@ -3,6 +3,7 @@
 import type { DefinedDomain, DomainSpec, LocalLibvirt } from '../../../ports/domains.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
+import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { domainFacts, localFiles } from '../../../protocols/libvirt/definition.ts';
 import {
   type DomainAction,
@@ -130,10 +131,10 @@ export class HostDomains {
   }
 
   /** Starts a domain that this host has just registered. */
-  open(vm: string, spec: DomainSpec, done: Completion<Guest>): void {
+  open(vm: string, spec: DomainSpec, done: Completion<Guest>, onProgress: OnProgress): void {
     const isHome = this.homeOf(vm, spec) === this.#parts.self;
     this.#withLibvirt(done, (libvirt) =>
-      libvirt.start(vm, spec, isHome, this.#while(libvirt, vm, spec, done)),
+      libvirt.start(vm, spec, isHome, this.#while(libvirt, vm, spec, done), onProgress),
     );
   }
 

@@ -9,8 +9,10 @@ import {
 import type { DomainHost, HostProcess } from '../../../ports/libvirt/host.ts';
 import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
+import { attempt } from '../../../util/steps.ts';
 import { HOST_RECORDS } from '../../host-records.ts';
 import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-fence.ts';
+import { watchProgress } from '../../process-progress.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { textOf } from '../../vmm/find-process.ts';
@@ -54,6 +56,13 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     findUnmet: realFindUnmet(socket),
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
+    watchStart: (name, onProgress) => {
+      const pid = (): number | null => {
+        const found = attempt(() => findQemu(socket, name));
+        return found.ok ? (found.value?.pid ?? null) : null;
+      };
+      return watchProgress({ pid, onProgress });
+    },
     keeperLabel: (name) => keeperLabel(dataDir, name),
     findKeepers,
     process: hostProcess,

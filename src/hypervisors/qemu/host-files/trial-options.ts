@@ -31,7 +31,8 @@ const TRIALS: ReadonlyMap<string, (value: string, trial: Trial) => string> = new
   ['netdev', trialNetwork],
   ['nic', trialNetwork],
   ['net', trialNetwork],
-  ['object', trialMemoryFile],
+  ['object', (value, trial) => trialMemoryFile(switchedOff(value, 'prealloc'), trial)],
+  ['overcommit', (value) => switchedOff(value, 'mem-lock')],
   ['vnc', withScratchSockets],
   ['display', withScratchSockets],
   ['spice', trialSpice],
@@ -68,7 +69,14 @@ export function trialArguments(
       ? option
       : { name, value: rewrite(value, trial) };
   });
-  return writeCommandLine(tried);
+  return writeCommandLine(tried.filter(({ name }) => name !== 'mem-prealloc'));
+}
+
+/** Allocating a large VM's RAM would take minutes, and the check of free memory covers it. */
+function switchedOff(value: string, key: string): string {
+  const settings = Settings.read(value, 'qom-type');
+  if (!settings.isOn(key)) return value;
+  return String(settings.with({ [key]: value.startsWith('{') ? false : 'off' }));
 }
 
 function needsServer({ name, value }: CommandOption): boolean {

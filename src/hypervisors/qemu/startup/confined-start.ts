@@ -2,8 +2,10 @@
  * Starts a QEMU in its sandbox, as its account. QEMU opens what its command line names with the
  * agent's rights, which taps and `/dev/kvm` need, and drops them before it answers any command.
  */
+
 import { execFile } from 'node:child_process';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
+import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { Settings } from '../../vmm/command-line.ts';
 import { ACCOUNT_PROGRAM, type Account, idsOf, nameOf } from '../../vmm/host/account.ts';
@@ -22,6 +24,7 @@ export interface ConfinedStart {
   /** The images that the VM writes to. */
   readonly images: readonly string[];
   readonly mayPostcopy: boolean;
+  readonly onProgress?: OnProgress | undefined;
 }
 
 /** Makes QEMU open `/dev/userfaultfd` while it is still root. It keeps that descriptor. */
@@ -31,11 +34,11 @@ const helpTexts = new Map<string, string>();
 
 /** As `launchQemu`. After a rejection, the caller must kill what runs for the run directory. */
 export async function launchConfined(start: ConfinedStart): Promise<RunningQemu> {
-  const { qemu, args, runDirectory, folder, descriptors, confinement } = start;
+  const { qemu, args, runDirectory, folder, descriptors, confinement, onProgress } = start;
   const { account, root } = confinement;
   const sandbox = sandboxArguments(confinement);
   if (account === null && root === null) {
-    return launchQemu(qemu, [...args, ...sandbox], runDirectory, folder, descriptors);
+    return launchQemu(qemu, [...args, ...sandbox], runDirectory, folder, descriptors, onProgress);
   }
   const all = [
     ...openedOnce(args, start.images),
@@ -44,7 +47,7 @@ export async function launchConfined(start: ConfinedStart): Promise<RunningQemu>
     ...dropArguments(confinement, await helpOf(qemu)),
   ];
   const program = account === null ? qemu : inGroups(qemu, account);
-  const started = await launchQemu(program, all, runDirectory, folder, descriptors);
+  const started = await launchQemu(program, all, runDirectory, folder, descriptors, onProgress);
   if (account !== null) checkDropped(started.process.pid, account);
   return started;
 }

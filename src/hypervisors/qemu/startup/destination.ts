@@ -5,6 +5,7 @@
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
+import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
@@ -52,6 +53,7 @@ export interface DestinationParts extends QemuHost {
   readonly mayPostcopy: boolean;
   /** A dry run, which changes nothing on this host. */
   readonly isTrial?: boolean;
+  readonly onProgress?: OnProgress | undefined;
 }
 
 /**
@@ -109,7 +111,7 @@ export class DestinationQemu {
     this.#masks = maskingArguments(terms.args, terms.cpu, cpu);
     if (this.#masks.length === 0) return managed;
     guest.detach();
-    await killAll(runDirectory);
+    await killAll(runDirectory, this.#parts.onProgress);
     return this.start();
   }
 
@@ -179,6 +181,7 @@ export class DestinationQemu {
         images: writtenImages(terms.vm?.drives ?? []),
         mayPostcopy: this.#parts.mayPostcopy,
         laterFiles: files.laterFiles,
+        onProgress: this.#parts.onProgress,
         remarks: this.#parts.remarks,
       };
       return launchWithNeeds(this.#parts.isTrial ? asTrial(start) : start);

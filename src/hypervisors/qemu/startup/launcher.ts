@@ -59,7 +59,7 @@ export class RealLauncher implements QemuLauncher {
   }
 
   reserve(options: IncomingOptions): DestinationSlot {
-    const { description, mayPostcopy = false } = options;
+    const { description, mayPostcopy = false, onProgress } = options;
     const former = options.former?.reference ?? null;
     const host = this.#host;
     const terms = readDestinationTerms(description.launch);
@@ -69,7 +69,15 @@ export class RealLauncher implements QemuLauncher {
     if (refusal !== null) throw refusal;
     const runDirectory = makeRunDirectory(host.dataDir);
     try {
-      return new RealSlot({ host, description, terms, runDirectory, former, mayPostcopy });
+      return new RealSlot({
+        host,
+        description,
+        terms,
+        runDirectory,
+        former,
+        mayPostcopy,
+        onProgress,
+      });
     } catch (error) {
       removeRunDirectory(runDirectory);
       throw error;

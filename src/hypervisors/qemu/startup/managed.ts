@@ -6,6 +6,7 @@
 import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
+import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { promised } from '../../../util/promised.ts';
 import { identifyProcess, kill, type ProcessIdentity } from '../../process-fence.ts';
 import { longPath } from '../../short-path.ts';
@@ -90,9 +91,9 @@ function namesOf(runDirectory: string): readonly string[] {
 }
 
 /** Kills every process started for this run directory, and returns their number. */
-export async function killAll(runDirectory: string): Promise<number> {
+export async function killAll(runDirectory: string, onProgress?: OnProgress): Promise<number> {
   const found = processesOf(runDirectory).flatMap((pid) => identifyProcess(pid) ?? []);
-  await Promise.all(found.map((each) => promised<void>((done) => kill(each, done))));
+  await Promise.all(found.map((each) => promised<void>((done) => kill(each, done, onProgress))));
   await endOwnSwtpm(runDirectory);
   return found.length;
 }

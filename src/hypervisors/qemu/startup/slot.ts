@@ -2,6 +2,7 @@
  * The resources reserved for one incoming VM on a real host: a run directory, and RAM in anonymous
  * files. They outlast a destination QEMU that crashes and is replaced.
  */
+
 import { join } from 'node:path';
 import type {
   GuestDescription,
@@ -13,6 +14,7 @@ import type { DestinationSlot, KeptDisksOffer, LaunchedQemu } from '../../../por
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { StorageOffer } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { assert } from '../../../util/assert.ts';
@@ -43,6 +45,7 @@ export interface SlotParts {
   readonly former: GuestReference | null;
   readonly mayPostcopy: boolean;
   readonly isTrial?: boolean;
+  readonly onProgress?: OnProgress | undefined;
 }
 
 export class RealSlot implements DestinationSlot {
@@ -125,7 +128,10 @@ export class RealSlot implements DestinationSlot {
   }
 
   killAll(done: Completion<void>): void {
-    complete(async () => void (await killAll(this.#parts.runDirectory)), done);
+    complete(
+      async () => void (await killAll(this.#parts.runDirectory, this.#parts.onProgress)),
+      done,
+    );
   }
 
   mapRam(): DestinationRam {

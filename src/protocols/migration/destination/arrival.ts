@@ -4,6 +4,7 @@
  */
 
 import type { GuestReference } from '../../../ports/hypervisor.ts';
+import type { SlowProcess } from '../../../ports/vmm/progress.ts';
 import { failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { notAdmitted } from '../errors.ts';
 import { termsOfAttempt } from '../page-space.ts';
@@ -55,6 +56,13 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   const reply = succeeded(attempt === 0 ? endpoint : { ...endpoint, attempt });
   const held = terms?.isHeld && ({ canRecheck: true } as const);
   state.send({ type: 'prepareReply', outcome: reply, takesDigestRuns: true, ...keyed, ...held });
+}
+
+/** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */
+export function progressed(state: DestinationState, process: SlowProcess): void {
+  if (state.wantDiscard) {
+    if (state.busy === 'prepareIncoming') state.emit({ type: 'abandonStart', process });
+  } else if (state.isUndecided) state.send({ type: 'starting' });
 }
 
 /** The process that was still starting at `prepared` now waits for the VM's state. */

@@ -2,6 +2,7 @@
 
 import type { GuestReference, IncomingEndpoint } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
+import type { SlowProcess } from '../../../ports/vmm/progress.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type {
   ArrivalRecord,
@@ -48,6 +49,7 @@ export type DestinationInput =
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
+  | { readonly type: 'incomingProgress'; readonly process: SlowProcess }
   | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
   | { readonly type: 'incomingFailed'; readonly error: DwcpError }
   | {
@@ -76,6 +78,8 @@ export type DestinationEffect =
   /** Replaces `resume` for a VM that was paused at the source. Answered with `resumed`. */
   | { readonly type: 'arrivePaused' }
   | { readonly type: 'discard' }
+  /** Makes the pending `prepareIncoming` fail soon, if the process allows it. */
+  | { readonly type: 'abandonStart'; readonly process: SlowProcess }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'finished'; readonly result: DestinationResult };
 

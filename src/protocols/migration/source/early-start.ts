@@ -1,20 +1,43 @@
 /**
+ * Waits for the destination's process to start.
+ *
  * A destination may accept pages while its process is still starting, and can then still refuse the
  * VM. So the source sends one round, and does nothing that the VM would notice until `started`.
  */
+
+import { PROGRESS_MS_MAX } from '../../../ports/vmm/progress.ts';
+import type { DwcpError } from '../../../util/errors.ts';
 import type { WireRate } from '../ladder.ts';
 import { nextRound } from './rounds.ts';
-import { PREPARE_TIMEOUT_US, type SourceState } from './state.ts';
+import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState, timedOut } from './state.ts';
+
+const WAITING = 'waiting for the process of the VM to start at the destination';
 
 export function awaitStart(state: SourceState, round: WireRate): void {
   state.ladder.noteRate(round);
-  state.reason = 'waiting for the process of the VM to start at the destination';
+  state.reason = WAITING;
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
+}
+
+/** Restarts the timeout, but not for ever: the destination may be faulty. */
+export function peerProgressed(state: SourceState): void {
+  const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
+  if (!isAsking && !state.isPeerStarting) return;
+  state.peerSlowSinceUs ??= state.nowUs;
+  if (state.nowUs - state.peerSlowSinceUs > PROGRESS_MS_MAX * 1000) return;
+  if (state.phase === 'preparing') state.reason = WAITING;
+  state.setTimer('prepare', prepareTimeoutUs(state.options.terms));
+}
+
+export function notPrepared({ options: { to, terms }, peerSlowSinceUs }: SourceState): DwcpError {
+  if (peerSlowSinceUs === null) return timedOut(`${to} did not answer the preflight check in time`);
+  return timedOut(`the process of "${terms.guestName}" did not finish starting on ${to} in time`);
 }
 
 export function peerStarted(state: SourceState): void {
   if (!state.isPeerStarting) return;
   state.isPeerStarting = false;
+  state.peerSlowSinceUs = null;
   if (state.phase !== 'precopy') return;
   state.cancelTimer('prepare');
   if (state.busy === null) nextRound(state);

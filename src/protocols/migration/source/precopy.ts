@@ -92,6 +92,7 @@ export function prepared(
   state.isPeerHolding = isReattachable(state.options.terms) || outcome.value['holdsPages'] === true;
   if (state.hold !== null) state.hold.canPeerRecheck = canRecheck === true;
   state.isPeerStarting = outcome.value['isStarting'] === true;
+  state.peerSlowSinceUs = null;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
   state.sendsDigestRuns = takesDigestRuns === true;
   if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));

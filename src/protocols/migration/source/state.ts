@@ -31,6 +31,7 @@ export const OUTCOME_TIMEOUT_US = 10_000_000;
 
 /**
  * How long the destination may take to reserve memory, or to hash the pages that it already has.
+ * It starts again whenever the destination reports that its starting process has made progress.
  */
 export const PREPARE_TIMEOUT_US = 60_000_000;
 /**
@@ -134,6 +135,8 @@ export class SourceState {
   isPeerHolding = false;
   /** The destination takes pages, but its process has yet to start. */
   isPeerStarting = false;
+  /** When the destination first said that its process is slow to start. */
+  peerSlowSinceUs: number | null = null;
   restarts = 0;
   hasOutgoingRecord = false;
   /**

@@ -17,7 +17,13 @@ export interface Tried {
   readonly error: DwcpError | null;
 }
 
-export type LoopInput = { readonly nowUs: number } & ({ readonly type: 'poll' } | Tried);
+/** The VM is slow to start. The loop goes on, and the VM's `tried` comes later. */
+export interface Slow {
+  readonly type: 'slow';
+  readonly vm: string;
+}
+
+export type LoopInput = { readonly nowUs: number } & ({ readonly type: 'poll' } | Slow | Tried);
 
 export type LoopEffect =
   /** Both restarts are answered by `tried`. */
@@ -51,6 +57,9 @@ export class RestartLoop {
   readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'meeting');
   readonly #attempts = new Map<string, Attempts>();
   readonly #obstacles = new Map<string, DwcpError>();
+  /** The VM whose turn it is. */
+  #current: string | null = null;
+  readonly #slow = new Set<string>();
   #crashes: { readonly vm: string; readonly epoch: number; readonly atUs: number }[] = [];
 
   constructor(known: HostKnowledge, nowUs: number) {
@@ -67,6 +76,7 @@ export class RestartLoop {
     const { nowUs } = input;
     if (this.#phases.is('meeting') && this.#hasMetHosts(nowUs)) this.#phases.enter('idle');
     const givenUp = this.#review(nowUs);
+    if (input.type === 'slow') this.#passOver(input.vm);
     const failures = input.type === 'tried' ? this.#tried(input, nowUs) : [];
     return [...givenUp, ...failures, ...this.#next(nowUs)];
   }
@@ -131,18 +141,25 @@ export class RestartLoop {
     if (!this.#phases.is('idle') || known.isShuttingDown()) return [];
     // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
     const [first] = [...this.#attempts]
-      .filter(([vm, { dueUs }]) => dueUs <= nowUs && !known.isOpening(vm))
+      .filter(([vm, { dueUs }]) => dueUs <= nowUs && !known.isOpening(vm) && !this.#slow.has(vm))
       .sort(([, a], [, b]) => a.dueUs - b.dueUs);
     if (first === undefined) return [];
     const [vm, { end, failedOn }] = first;
     this.#phases.enter('trying');
+    this.#current = vm;
     const staysHere =
       end.host === known.self && (failedOn.length === 0 || !mayRestartElsewhere(vm, known));
     return [staysHere ? { type: 'restartHere', vm } : { type: 'restartElsewhere', vm, failedOn }];
   }
 
-  #tried({ vm, host, error }: Tried, nowUs: number): readonly LoopEffect[] {
+  #passOver(vm: string): void {
+    if (!this.#phases.is('trying') || vm !== this.#current) return;
+    this.#slow.add(vm);
     this.#phases.enter('idle');
+  }
+
+  #tried({ vm, host, error }: Tried, nowUs: number): readonly LoopEffect[] {
+    if (!this.#slow.delete(vm)) this.#phases.enter('idle');
     const attempts = this.#attempts.get(vm);
     if (attempts === undefined) return [];
     const isRoundOver = host === null && attempts.failedOn.length > 0;

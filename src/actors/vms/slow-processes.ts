@@ -1,0 +1,69 @@
+/** Passes on the progress of VMs that are slow to start or to exit on this host. */
+
+import type { OnProgress } from '../../ports/vmm/progress.ts';
+import type { StoredSpec, VmPorts } from '../../ports/vms.ts';
+import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { attempt } from '../../util/steps.ts';
+import { factsOf } from '../definitions/definition.ts';
+import type { NodeView } from '../view/view.ts';
+
+export interface SlowProcessParts {
+  readonly self: string;
+  readonly view: NodeView;
+  readonly ports: Pick<VmPorts, 'watchExit'>;
+}
+
+export class SlowProcesses {
+  readonly #parts: SlowProcessParts;
+  readonly #report: (vm: string) => void;
+
+  constructor(parts: SlowProcessParts, report: (vm: string) => void) {
+    this.#parts = parts;
+    this.#report = report;
+  }
+
+  /** Other VMs are placed meanwhile, so a slow one counts as being here until `start` completes. */
+  start(
+    vm: string,
+    spec: StoredSpec,
+    start: (onProgress: OnProgress, done: Completion<unknown>) => void,
+    done: Completion<unknown>,
+  ): void {
+    const { starting } = this.#parts.view;
+    let isSlow = false;
+    const onProgress: OnProgress = ({ pid }) => {
+      isSlow = true;
+      const facts = attempt(() => factsOf(vm, spec));
+      if (facts.ok)
+        starting.set(vm, { pid, facts: { ...facts.value, held: 'the VM is starting' } });
+      this.#report(vm);
+    };
+    start(onProgress, (outcome) => {
+      if (isSlow) starting.delete(vm);
+      done(outcome);
+    });
+  }
+
+  stop(
+    vm: string,
+    isKill: boolean,
+    stop: (done: Completion<void>) => void,
+    done: Completion<void>,
+  ): void {
+    const { self, view, ports } = this.#parts;
+    const pid = view.guests.get(vm)?.pid;
+    const starting = view.starting.get(vm);
+    if (pid === undefined && starting) return done(failed(stillStarting(vm, self, starting.pid)));
+    const endWatch = isKill && pid ? ports.watchExit?.(pid, () => this.#report(vm)) : undefined;
+    stop((outcome) => {
+      endWatch?.();
+      done(outcome);
+    });
+  }
+}
+
+function stillStarting(vm: string, host: string, pid: number): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is still starting on "${host}"`, {
+    hint: `Stop it once it runs. To make its start fail now, kill process ${pid} on ${host}.`,
+  });
+}
