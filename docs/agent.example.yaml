@@ -21,6 +21,8 @@ dataDir: /var/lib/dwcp
 
 labels: {}
 
+memoryOvercommit: 1
+
 placement:
   memoryBytes: 0
   cpus: 0

@@ -83,6 +83,8 @@ const SECTIONS = {
   },
   'Placement and failover': {
     labels: 'Labels for placement rules, such as `{ site: ams, rack: r1 }`.',
+    memoryOvercommit:
+      'How many times its memory this host may promise to VMs. If they use more than it has, the kernel swaps or kills one.',
     'placement.memoryBytes': 'Total VM memory that plans may place here.',
     'placement.cpus': 'Total virtual CPUs that plans may place here.',
     'placement.uplinkBytesPerSec':

@@ -127,6 +127,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     group: config.group,
     dataDir: config.dataDir,
     labels: config.labels,
+    ...(config.memoryOvercommit && { memoryOvercommit: config.memoryOvercommit }),
     ...(config.placement && { placement: config.placement }),
     ...(config.network && { network: config.network }),
     ...(config.fencing && { fencing: config.fencing }),

@@ -48,6 +48,7 @@ export interface AgentConfig {
   /** Labels that VMs may require of their host. */
   readonly labels: Readonly<Record<string, string>>;
   readonly placement?: HostLimits;
+  readonly memoryOvercommit?: number;
   readonly fencing?: Fencing;
   readonly shutdown?: ShutdownSettings;
   readonly network?: NetworkSettings;
@@ -176,6 +177,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     .prefault({}),
   dataDir: of(path),
   labels: z.record(label, z.preprocess(asText, label)).default({}),
+  memoryOvercommit: of(NODE_FORMS.memoryOvercommit).default(1),
   placement: z
     .strictObject({
       memoryBytes: of(HOST_LIMITS.memoryBytes).default(0),

@@ -38,6 +38,11 @@ export interface StartNodeOptions {
   /** The resources of this host that plans may use. Default: all. */
   readonly placement?: Partial<HostLimits>;
   /**
+   * How many times its memory this host may promise to VMs, from 1 (the default) to 100. If they then
+   * use more than it has, the kernel swaps or kills one.
+   */
+  readonly memoryOvercommit?: number;
+  /**
    * Enables failover: this host may fence a dead host and restart its defined VMs. Default: no
    * automatic failover.
    */

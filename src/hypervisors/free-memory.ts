@@ -4,8 +4,15 @@
  */
 import { DwcpError } from '../util/errors.ts';
 import { formatBytes } from '../util/units.ts';
-import { availableBytes, hugePages, untouchedBytes } from './host-memory.ts';
+import { availableBytes, hugePages, smallPagesTotalBytes, untouchedBytes } from './host-memory.ts';
 import type { RamPart } from './vmm/ram-arguments.ts';
+
+export interface MemoryHost {
+  /** How many times its memory the host may promise to VMs. Default 1. */
+  readonly memoryOvercommit?: number | undefined;
+  /** The directory that contains `/proc` and `/sys`. */
+  readonly root?: string;
+}
 
 let reservedBytes = 0;
 
@@ -30,10 +37,17 @@ export function freeMemoryBytes(root: string = '/'): number {
   return availableBytes(root) - reservedBytes - untouchedBytes(root);
 }
 
-/** The free, unreserved memory, including free huge pages. */
-export function capacityBytes(root: string = '/'): number {
+/** What the host may still promise to VMs, excluding huge pages, which cannot be overcommitted. */
+function promisableBytes({ memoryOvercommit = 1, root = '/' }: MemoryHost): number {
+  const extraBytes = Math.floor((memoryOvercommit - 1) * smallPagesTotalBytes(root));
+  return Math.max(0, freeMemoryBytes(root) + extraBytes);
+}
+
+/** What the host may still promise to VMs, including free huge pages. */
+export function capacityBytes(host: MemoryHost = {}): number {
+  const { root = '/' } = host;
   const pooled = hugePages(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
-  return Math.max(0, freeMemoryBytes(root)) + pooled;
+  return promisableBytes(host) + pooled;
 }
 
 /** The bytes of a guest's RAM that are not in huge pages. */
@@ -45,8 +59,9 @@ export function smallPagesBytes(ram: readonly RamPart[]): number {
 export function lacksMemory(
   name: string,
   ram: readonly RamPart[],
-  root: string = '/',
+  host: MemoryHost,
 ): DwcpError | null {
+  const { memoryOvercommit = 1, root = '/' } = host;
   const pools = new Map(hugePages(root).map(({ pageBytes, freeBytes }) => [pageBytes, freeBytes]));
   for (const pageBytes of new Set(ram.map(({ hugePageBytes }) => hugePageBytes))) {
     const wantedBytes = sizeOfAll(ram.filter(({ hugePageBytes }) => hugePageBytes === pageBytes));
@@ -64,10 +79,11 @@ export function lacksMemory(
     );
   }
   const neededBytes = smallPagesBytes(ram);
-  const freeBytes = Math.max(0, freeMemoryBytes(root));
+  const freeBytes = promisableBytes(host);
   if (neededBytes <= freeBytes) return null;
-  const free = `${formatBytes(freeBytes)} are free and unreserved on the destination`;
-  const hint = 'Free memory on the destination, or choose another host.';
+  const setting = memoryOvercommit === 1 ? '' : `, with its memoryOvercommit of ${memoryOvercommit}`;
+  const free = `${formatBytes(freeBytes)} are free and unreserved on the destination${setting}`;
+  const hint = 'Free memory on the destination, raise memoryOvercommit in its configuration, or choose another host.';
   const pooledBytes = Math.max(0, ...pools.values());
   const isInPool = pooledBytes >= neededBytes;
   const pool = ` Its ${formatBytes(pooledBytes)} of free huge pages can be used only by VMs configured for huge pages.`;

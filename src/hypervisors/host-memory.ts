@@ -25,6 +25,12 @@ export function availableBytes(root: string): number {
   return fieldsBytes(join(root, 'proc/meminfo'), ['MemAvailable']);
 }
 
+/** The host's memory without the pools of huge pages. */
+export function smallPagesTotalBytes(root: string): number {
+  const meminfo = join(root, 'proc/meminfo');
+  return fieldsBytes(meminfo, ['MemTotal']) - fieldsBytes(meminfo, ['Hugetlb']);
+}
+
 export function hugePages(root: string): readonly HugePages[] {
   return namesIn(join(root, POOLS)).flatMap((name) => {
     const [, kib] = /^hugepages-(\d+)kB$/.exec(name) ?? [];

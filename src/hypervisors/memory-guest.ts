@@ -24,7 +24,7 @@ import {
 import { accept } from '../util/input/form.ts';
 import { type Range, real, whole } from '../util/input/number.ts';
 import { leaveOurGroup } from './control-group.ts';
-import { lacksMemory } from './free-memory.ts';
+import { lacksMemory, type MemoryHost } from './free-memory.ts';
 import type { MemoryGuest } from './memory/guest.ts';
 import {
   type GuestFile,
@@ -92,15 +92,17 @@ function checkOptions(options: MemoryGuestOptions): void {
   accept(real({ min: 0, max: 1 }), 'zeroShare', zeroShare);
 }
 
-export function memoryHypervisor(options: { readonly dataDir: string }): Hypervisor {
-  return new MemoryHypervisor(options.dataDir);
+export function memoryHypervisor(options: MemoryHost & { readonly dataDir: string }): Hypervisor {
+  return new MemoryHypervisor(options.dataDir, options);
 }
 
 class MemoryHypervisor implements Hypervisor {
   readonly kind = 'memory';
   readonly #dataDir: string;
+  readonly #host: MemoryHost;
 
-  constructor(dataDir: string) {
+  constructor(dataDir: string, host: MemoryHost) {
+    this.#host = host;
     this.#dataDir = dataDir;
   }
 
@@ -121,7 +123,7 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const refusal = preflight(options.description);
+    const refusal = preflight(options.description, this.#host);
     if (refusal !== null) {
       setImmediate(() => done(failed(refusal)));
       return;
@@ -137,7 +139,7 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   checkIncoming(description: GuestDescription, done: Completion<null>): void {
-    const refusal = preflight(description);
+    const refusal = preflight(description, this.#host);
     setImmediate(() => done(refusal === null ? succeeded(null) : failed(refusal)));
   }
 
@@ -187,7 +189,7 @@ function silent(reference: GuestReference, cause: DwcpError): DwcpError {
   );
 }
 
-function preflight(description: GuestDescription): DwcpError | null {
+function preflight(description: GuestDescription, host: MemoryHost): DwcpError | null {
   if (description.pageBytes !== PAGE_BYTES) {
     const message = `the destination cannot run "${description.name}": the VM has a memory page size of ${description.pageBytes} bytes, and the destination uses ${PAGE_BYTES}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
@@ -202,7 +204,7 @@ function preflight(description: GuestDescription): DwcpError | null {
     const message = `the destination cannot run "${description.name}": the VM needs CPU architecture ${architecture}, and the destination is ${process.arch}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
-  return lacksMemory(description.name, [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }]);
+  return lacksMemory(description.name, [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }], host);
 }
 
 interface LaunchOptions {

@@ -1,5 +1,6 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
+import type { MemoryHost } from './free-memory.ts';
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
 import type { Target } from '../ports/vmm/disk-images.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
@@ -167,10 +168,11 @@ function checkOptions(options: QemuGuestOptions): void {
 }
 
 export function qemuHypervisor(
-  options: GuestHost & { readonly logger?: { warn(message: string): void } },
+  options: GuestHost & MemoryHost & { readonly logger?: { warn(message: string): void } },
 ): Hypervisor {
   const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
-  const host = { dataDir, qemu, directUnderKvm, network: options.network };
+  const { network, memoryOvercommit } = options;
+  const host = { dataDir, qemu, directUnderKvm, network, memoryOvercommit };
   void Chores.of(dataDir).recover((message) => options.logger?.warn(message));
   const reserved = new Set<Target>();
   return new QemuHypervisor({

@@ -59,8 +59,8 @@ export interface Maintenance {
 /** The resources of a host that plans may use. A limit of 0 is no limit. */
 export interface HostLimits {
   /**
-   * The total memory of all VMs. Plans never use more memory than the host has, whatever this limit
-   * says.
+   * The total memory of all VMs. Plans never use more memory than the host has, times its
+   * `memoryOvercommit`, whatever this limit says.
    */
   readonly memoryBytes: number;
   /** The virtual CPUs of all guests together. */

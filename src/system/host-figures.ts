@@ -27,7 +27,8 @@ export function hostFigures(roomBytes: () => number): () => HostFigures {
     load: loadavg()[0] ?? 0,
     memoryBytes: totalmem(),
     // Capped at the host's total memory, because huge pages that are allocated on demand are
-    // counted twice: in their pool and in free memory.
+    // counted twice: in their pool and in free memory. Overcommit can exceed it too, and peers
+    // take that for a lie.
     roomBytes: Math.min(recentFreeBytes(), totalmem()),
     versions,
   });

@@ -89,9 +89,9 @@ test('VMs with huge pages take those, and no other memory', () => {
 
 test('free huge pages are room for a guest that uses them, and for no other', () => {
   const root = plantPool(host(4), { freeGib: 20, reservedGib: 4 });
-  assert.equal(lacksMemory('db', HUGE(16), root), null);
-  assert.equal(capacityBytes(root), 20 * GIB);
-  const refusal = lacksMemory('db', SMALL(16), root);
+  assert.equal(lacksMemory('db', HUGE(16), { root }), null);
+  assert.equal(capacityBytes({ root }), 20 * GIB);
+  const refusal = lacksMemory('db', SMALL(16), { root });
   assert.equal(refusal?.code, 'ERR_DWCP_NO_ROOM');
   assert.match(refusal.message, /"db" needs 16\.0 GiB, and 4\.0 GiB are free and unreserved/);
   assert.match(
@@ -102,15 +102,15 @@ test('free huge pages are room for a guest that uses them, and for no other', ()
 
 test('a guest that lacks huge pages is told how many, and where they are made', () => {
   const root = plantPool(host(64), { freeGib: 1 });
-  const refusal = lacksMemory('db', HUGE(2), root);
+  const refusal = lacksMemory('db', HUGE(2), { root });
   assert.match(refusal?.message ?? '', /2\.0 GiB in huge pages of 2\.0 MiB, and 1\.0 GiB of these/);
   assert.match(refusal?.hint ?? '', /hugepages-2048kB\/nr_hugepages by 512 on/);
-  assert.equal(lacksMemory('db', HUGE(2), host(64))?.code, 'ERR_DWCP_NO_ROOM');
+  assert.equal(lacksMemory('db', HUGE(2), { root: host(64) })?.code, 'ERR_DWCP_NO_ROOM');
 });
 
 test('a kernel that makes huge pages when they are asked for has room for them', () => {
   const root = plantPool(host(64), { freeGib: 0, onDemandGib: 8 });
-  assert.equal(lacksMemory('db', HUGE(8), root), null);
+  assert.equal(lacksMemory('db', HUGE(8), { root }), null);
 });
 
 test('what a migration is about to fill is no room, until it lets go of it', () => {
@@ -121,4 +121,17 @@ test('what a migration is about to fill is no room, until it lets go of it', () 
   release();
   assert.equal(reservedBytes, 50 * GIB);
   assert.equal(freeMemoryBytes(root), 100 * GIB);
+});
+
+test('overcommit adds a share of the memory outside huge pages, and a refusal names it', () => {
+  const root = host(0, [{ args: ['qemu-system-x86_64', '-m', '100G'], touchedGib: 10 }]);
+  const fields = Object.entries({ MemTotal: 120, Hugetlb: 20, MemAvailable: 80 });
+  plant(root, 'proc/meminfo', fields.map(([key, gib]) => `${key}: ${gib * KIB_PER_GIB} kB\n`).join(''));
+  assert.equal(capacityBytes({ root }), 0);
+  assert.match(lacksMemory('db', SMALL(1), { root })?.hint ?? '', /raise memoryOvercommit/);
+  const generous = { root, memoryOvercommit: 1.5 };
+  assert.equal(capacityBytes(generous), 40 * GIB);
+  assert.equal(lacksMemory('db', SMALL(40), generous), null);
+  assert.match(lacksMemory('db', SMALL(41), generous)?.message ?? '', /40\.0 GiB .* of 1\.5$/);
+  assert.equal(lacksMemory('db', HUGE(1), generous)?.code, 'ERR_DWCP_NO_ROOM');
 });

@@ -37,7 +37,7 @@ import type { NodeParts, NodePbft, NodeRaftLog } from './start.ts';
 const SOLVE_SECONDS = 5;
 
 export function realParts(options: StartNodeOptions): NodeParts {
-  const { dataDir, qemu, contentCache } = options;
+  const { dataDir, qemu, contentCache, memoryOvercommit } = options;
   const machine = hostMachine();
   const probe = qemuProbe(qemu ?? DEFAULT_QEMU);
   // Query QEMU's capabilities at startup. When a placement plan first needs them, this host may be
@@ -55,7 +55,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
       diskReferences: options.diskReferences,
     }),
     hypervisors: new Map<GuestKind, Hypervisor>([
-      ['memory', memoryHypervisor({ dataDir })],
+      ['memory', memoryHypervisor({ dataDir, memoryOvercommit })],
       ['qemu', requiringMounts(qemuHypervisor(options), dataDir)],
       ['libvirt', requiringMounts(libvirt, dataDir)],
     ]),
@@ -75,13 +75,13 @@ export function realParts(options: StartNodeOptions): NodeParts {
     makePbft: pbftIn,
     digest: sha256Hex,
     capacity: () => ({
-      roomBytes: capacityBytes(),
+      roomBytes: capacityBytes({ memoryOvercommit }),
       machine: { ...machine, hypervisor: runsDomains() ? ['libvirt'] : [] },
       probe,
     }),
     rdmaAbsent,
     sharedGroup,
-    figures: hostFigures(capacityBytes),
+    figures: hostFigures(() => capacityBytes({ memoryOvercommit })),
   };
 }
 

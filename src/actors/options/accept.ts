@@ -135,6 +135,7 @@ export const NODE_FORMS: Forms<OneValue> = {
   allowPostcopy: flag,
   migrationBandwidth: rate,
   directUnderKvm: flag,
+  memoryOvercommit: real({ min: 1, max: 100 }),
   diskReferences: flag,
   maxCpuPercent: whole({ min: 0, max: 6400 }),
 };

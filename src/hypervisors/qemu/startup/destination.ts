@@ -3,6 +3,7 @@
  * VM.
  */
 
+import type { MemoryHost } from '../../free-memory.ts';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
@@ -36,7 +37,7 @@ import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from 
 import { killAll, type ManagedQemu, manage } from './managed.ts';
 import { filesAtCutover } from './needed-files.ts';
 
-export interface QemuHost {
+export interface QemuHost extends MemoryHost {
   readonly dataDir: string;
   readonly qemu: QemuBinary;
   readonly directUnderKvm: boolean;

@@ -36,7 +36,7 @@ export async function checkDestination(
 ): Promise<Remarks | null> {
   checkArrivingFiles(host, description);
   const { args } = readDestinationTerms(description.launch);
-  const refusal = lacksMemory(description.name, ramParts(args, null));
+  const refusal = lacksMemory(description.name, ramParts(args, null), host);
   if (refusal !== null) throw refusal;
   await requireNeeds(filesToArrive(description), 'check');
   const diskSpace = await checkTargets(host.dataDir, description, reserved);

@@ -65,7 +65,7 @@ export class RealLauncher implements QemuLauncher {
     const terms = readDestinationTerms(description.launch);
     // A replacement QEMU reuses its predecessor's memory, so it needs no check for free memory.
     const refusal =
-      former === null ? lacksMemory(description.name, ramParts(terms.args, null)) : null;
+      former === null ? lacksMemory(description.name, ramParts(terms.args, null), host) : null;
     if (refusal !== null) throw refusal;
     const runDirectory = makeRunDirectory(host.dataDir);
     try {
