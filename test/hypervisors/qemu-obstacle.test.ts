@@ -12,6 +12,7 @@ import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { promised } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
 const qemu = JSON.parse(
@@ -26,11 +27,15 @@ function scratch(t: TestContext): string {
 
 /** Starts a VM with one NUMA node per path, each backed by that path. */
 async function start(t: TestContext, paths: readonly string[], share: string = 'on') {
-  const nodes = paths.flatMap((path, at) => [
-    ...['-object', `memory-backend-file,id=n${at},size=16M,share=${share},mem-path=${path}`],
+  return startWith(t, paths.map((path) => `memory-backend-file,share=${share},mem-path=${path}`));
+}
+
+async function startWith(t: TestContext, backends: readonly string[]) {
+  const nodes = backends.flatMap((backend, at) => [
+    ...['-object', `${backend},id=n${at},size=16M`],
     ...['-numa', `node,memdev=n${at}`],
   ]);
-  const machine = ['-M', 'q35', '-accel', 'tcg,tb-size=8', '-m', `${16 * paths.length}M`];
+  const machine = ['-M', 'q35', '-accel', 'tcg,tb-size=8', '-m', `${16 * backends.length}M`];
   const args = [...machine, '-nodefaults', '-display', 'none', '-S', ...nodes];
   const { process, qmpPath } = await launchQemu(qemu, args, scratch(t));
   t.after(() => kill(process));
@@ -47,6 +52,32 @@ test('private RAM takes the stream, and the reason has the argument that shares 
   const { pid, qmp, ram } = await start(t, [join(scratch(t), 'ram')], 'off');
   const reason = await directObstacle(qmp, pid, ram, false);
   assert.match(reason ?? '', /"n0" is not in a shared file.*memory-backend-file.*share=on/);
+});
+
+const MEMFD = 'memory-backend-memfd,share=on';
+
+test('a memfd gets the true reason: this QEMU counts it in its stream despite x-ignore-shared', async (t) => {
+  const { pid, qmp, ram } = await startWith(t, [MEMFD]);
+  assert.match((await directObstacle(qmp, pid, ram, false)) ?? '', /"n0" is a memfd.* since 8\.1/);
+  const capabilities = [{ capability: 'x-ignore-shared', state: true }];
+  await qmp.ask('migrate-set-capabilities', { capabilities });
+  await qmp.ask('migrate', { uri: `file:${join(scratch(t), 'stream')}` });
+  const progress = () => qmp.ask<{ status: string; ram: { total: number } }>('query-migrate');
+  await until(async () => (await progress()).status === 'completed', 'the stream is written');
+  assert.ok((await progress()).ram.total >= 2 ** 24);
+});
+
+test('before QEMU 8.1 a memfd takes the direct path, unless two cannot be told apart', async (t) => {
+  const onOldQemu = async (backends: readonly string[]): Promise<string | null> => {
+    const { pid, qmp } = await startWith(t, backends);
+    const ask = async <T>(command: string, args = {}): Promise<T> => {
+      if (command === 'query-version') return { qemu: { major: 7, minor: 2 } } as T;
+      return command === 'human-monitor-command' ? ('' as T) : qmp.ask<T>(command, args);
+    };
+    return directObstacle(qmp, pid, await findRam({ ask }, pid), false);
+  };
+  assert.equal(await onOldQemu([`${MEMFD},seal=on,reserve=off`]), null);
+  assert.match((await onOldQemu([MEMFD, MEMFD])) ?? '', /cannot tell which .* "n\d"/);
 });
 
 test('RAM files are found in one round trip, and also if QEMU tells neither sharing nor addresses', async (t) => {

@@ -83,6 +83,13 @@ test("KVM's guests get a shared file unless the host turns their direct path off
   }
 });
 
+test('a memfd that does not mention sharing is shared, and so is the file that replaces it', () => {
+  const json = { 'qom-type': 'memory-backend-memfd', id: 'ram0', size: 2 ** 26 };
+  const replaced = (backend: string) => backendOf(...MACHINE, '-object', backend) ?? '';
+  assert.match(replaced('memory-backend-memfd,id=ram0,size=64M'), /backend-file.*share=on/);
+  assert.match(replaced(JSON.stringify(json)), /backend-file.*"share":true/);
+});
+
 test('shared memory is known by every word that QEMU takes for a switch', () => {
   const json = { 'qom-type': 'memory-backend-memfd', id: 'ram', size: 2 ** 20, share: true };
   for (const backend of [JSON.stringify(json), 'memory-backend-memfd,id=ram,size=1M,share=yes']) {

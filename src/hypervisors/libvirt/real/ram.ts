@@ -17,7 +17,9 @@ import {
   byId,
   destinationRam,
   holesOf,
+  MEMFD,
   type RamFile,
+  sendsMemfd,
   sizeOfAll,
   trackRam,
 } from '../../vmm/direct/ram-files.ts';
@@ -27,10 +29,6 @@ import { sharedFiles } from '../../vmm/memory.ts';
 import type { QmpAsker } from '../../vmm/qmp.ts';
 import { HUGETLBFS } from '../../vmm/ram-arguments.ts';
 import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
-
-const MEMFD = 'memory-backend-memfd';
-/** From this release on, QEMU sends a memfd in its stream despite `x-ignore-shared`. */
-const SENDS_MEMFD = { major: 8, minor: 1 };
 
 /** The RAM backend's name in the name of its file: in libvirt's directory, on hugetlbfs, or a memfd. */
 const RAM_FILE = new RegExp(
@@ -105,9 +103,7 @@ async function whyUnfit(qmp: QmpAsker, files: readonly RamFile[]): Promise<strin
   const memfds = files.filter(({ id }) => id === MEMFD).length;
   if (memfds === 0) return null;
   if (memfds > 1) return 'its RAM is in several memfds, which all have the same name';
-  const { qemu } = await qmp.ask<{ qemu: typeof SENDS_MEMFD }>('query-version');
-  const isOlder = (qemu.major - SENDS_MEMFD.major || qemu.minor - SENDS_MEMFD.minor) < 0;
-  return isOlder ? null : 'its RAM is a memfd, which this QEMU always sends itself';
+  return (await sendsMemfd(qmp)) ? 'its RAM is a memfd, which this QEMU always sends itself' : null;
 }
 
 function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier {

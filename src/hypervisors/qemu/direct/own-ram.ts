@@ -131,9 +131,10 @@ function ofBackends(options: readonly CommandOption[], isDestination: boolean): 
     if (file === null) return option;
     files.push({ ...file, id });
     const aligned = settings.get('align') === null ? { align: alignmentOf(file) } : {};
+    const shared = settings.has('share') ? {} : { share: option.value?.startsWith('{') || 'on' };
     return {
       ...option,
-      value: String(settings.with({ ...inherited(files.length - 1), ...aligned })),
+      value: String(settings.with({ ...inherited(files.length - 1), ...aligned, ...shared })),
     };
   });
   const count = options.filter(isBackend).length;
@@ -144,7 +145,9 @@ function mayReplace(settings: Settings, isDestination: boolean): boolean {
   const type = settings.get('qom-type');
   const isInherited = settings.get('mem-path')?.startsWith(DESCRIPTORS) === true;
   const isFile = type === 'memory-backend-file' && (isDestination || isInherited);
-  return settings.isOn('share') && (type === 'memory-backend-memfd' || isFile);
+  // Unlike a file, a memfd is shared by default.
+  if (type === 'memory-backend-memfd') return settings.isOn('share') || !settings.has('share');
+  return isFile && settings.isOn('share');
 }
 
 /** The settings that turn a backend into the inherited file at `index`. */

@@ -24,7 +24,7 @@ export async function directObstacle(
   // Check this setting before checking for shared RAM. With it off, dwcp starts KVM guests without
   // shared RAM, so "no shared RAM" would hide the real cause.
   if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return UNDER_KVM;
-  if ('reason' in ram) return `${ram.reason}; for shared RAM, start QEMU with: ${SHARED_RAM}`;
+  if ('reason' in ram) return `${ram.reason}; for the direct path, start QEMU with: ${SHARED_RAM}`;
   const problem = trackingProblem(thisTrackingHost);
   if (problem !== null) return `${problem.reason}. ${problem.fix}`;
   return (await otherWriter(qmp, pid, ram.files)) ?? tryTracking(pid, ram.files);

@@ -13,7 +13,7 @@ import {
 import type { DirtyTracker, PageSet } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { descriptorLinks, folderOf } from '../find-process.ts';
+import { descriptorLinks, folderOf, linkOf } from '../find-process.ts';
 import { childrenOf } from '../inventory.ts';
 import { deviceName, type MappedFile, PAGE_BYTES, sharedFiles } from '../memory.ts';
 import type { QmpAsker } from '../qmp.ts';
@@ -32,6 +32,9 @@ export type FoundRam =
   { readonly files: readonly RamFile[] } | { readonly reason: string };
 
 const FILE_BACKEND = 'memory-backend-file';
+export const MEMFD = 'memory-backend-memfd';
+/** From this release on, `x-ignore-shared` covers only `memory-backend-file`. */
+const SENDS_MEMFD = { major: 8, minor: 1 };
 
 /** An entry of `query-memdev`. QEMU before 6.1 omits `share`. */
 interface Backend {
@@ -41,9 +44,8 @@ interface Backend {
 }
 
 /**
- * Finds the shared files that hold the VM's RAM, or says why there are none. Only
- * `memory-backend-file` with `share=on` qualifies, because some QEMU releases send other backends
- * in the migration stream even when they are shared.
+ * Finds the shared files that hold the VM's RAM, or says why there are none. Only RAM that QEMU can
+ * leave out of its migration stream qualifies.
  */
 export async function findRam(qmp: QmpAsker, pid: number): Promise<FoundRam> {
   const [backends, objects, addresses] = await Promise.all([
@@ -59,20 +61,43 @@ export async function findRam(qmp: QmpAsker, pid: number): Promise<FoundRam> {
     const get = <T>(property: string): Promise<T | null> =>
       qmp.ask<T>('qom-get', { path, property }).catch(() => null);
     const notShared = { reason: `its RAM "${id}" is not in a shared file` };
-    const isFile = objects.some((each) => each.path === path && each.type === FILE_BACKEND);
-    if (!isFile || !(share ?? (await get<boolean>('share')))) return notShared;
+    if (!(share ?? (await get<boolean>('share')))) return notShared;
+    const type = objects.find((each) => each.path === path)?.type;
+    if (type === MEMFD && (await sendsMemfd(qmp))) return { reason: memfdReason(id) };
+    if (type !== MEMFD && type !== FILE_BACKEND)
+      return { reason: `its RAM "${id}" is a ${type}, and only a file or a memfd can be shared with dwcp` };
     mapped ??= sharedFiles(pid);
     const address = addresses.get(id);
     // The address is best, because the path may be a directory or name another file by now.
     const file =
-      address === undefined
-        ? fileByPath(await get<string>('mem-path'), sizeBytes, pid, mapped)
-        : mapped.find((each) => each.address === address && each.sizeBytes === sizeBytes);
-    if (file === undefined) return notShared;
+      address !== undefined
+        ? mapped.find((each) => each.address === address && each.sizeBytes === sizeBytes)
+        : type === MEMFD
+          ? memfdBySize(sizeBytes, mapped)
+          : fileByPath(await get<string>('mem-path'), sizeBytes, pid, mapped);
+    if (file === undefined) return { reason: `dwcp cannot tell which of QEMU's files holds its RAM "${id}"` };
     files.push({ ...file, id });
   }
   if (files.length === 0) return { reason: 'its RAM is not in a shared file' };
   return { files: files.sort(byId) };
+}
+
+/** Whether this QEMU sends a shared memfd in its migration stream, whatever it is told. */
+export async function sendsMemfd(qmp: QmpAsker): Promise<boolean> {
+  const { qemu } = await qmp.ask<{ qemu: typeof SENDS_MEMFD }>('query-version');
+  return (qemu.major - SENDS_MEMFD.major || qemu.minor - SENDS_MEMFD.minor) >= 0;
+}
+
+function memfdReason(id: string): string {
+  return `its RAM "${id}" is a memfd, which QEMU always sends itself since 8.1 (a migration replaces it with a shared file)`;
+}
+
+/** All of QEMU's memfds have the same name. */
+function memfdBySize(sizeBytes: number, mapped: readonly MappedFile[]): MappedFile | undefined {
+  const found = mapped.filter(
+    (file) => file.sizeBytes === sizeBytes && linkOf(file.path).startsWith(`/memfd:${MEMFD}`),
+  );
+  return found.length === 1 ? found[0] : undefined;
 }
 
 export function byId(one: RamPath, other: RamPath): number {
