@@ -46,6 +46,7 @@ export interface Definition {
 }
 
 const JSON_MAX = 16_000;
+const ARGUMENTS_MAX = 500;
 const HINT = 'See the options of a definition with: dwcp vm define --help';
 
 const specSchema: z.ZodType<VmSpec> = z
@@ -57,7 +58,7 @@ const specSchema: z.ZodType<VmSpec> = z
     }),
     z.strictObject({
       kind: z.literal('qemu'),
-      args: z.array(text).min(1).max(500),
+      args: z.array(text).min(1).max(ARGUMENTS_MAX, `at most ${ARGUMENTS_MAX} arguments`),
       sharedDisks: z.array(name),
       localDisks: z.array(name),
       disksAreCurrent: z.boolean().optional(),

@@ -5,7 +5,7 @@
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
-import { type MigrationTerms, RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
+import { JSON_BYTES_MAX, type MigrationTerms, RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 
@@ -46,6 +46,8 @@ export function termsOf(
   // Fail only if the operator explicitly asked for post-copy. As the host's default it is simply
   // skipped.
   if (unfit !== null && options.allowPostcopy === true) return failed(unfit);
+  const launchJson = JSON.stringify(launch);
+  if (launchJson.length > JSON_BYTES_MAX) return failed(tooLarge(description, launchJson));
   return succeeded({
     ...name,
     guestName: description.name,
@@ -53,7 +55,7 @@ export function termsOf(
     memoryBytes,
     pageBytes,
     machine,
-    launchJson: JSON.stringify(launch),
+    launchJson,
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
     resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : host.resumeGraceMs,
     verify: options.verify ?? 'after',
@@ -93,6 +95,16 @@ export function descriptionOf(
       logged: volumes?.registry.loggedFor(terms.guestName),
     }),
   };
+}
+
+function tooLarge({ name, kind }: GuestDescription, launchJson: string): DwcpError {
+  const [size, limit] = [Math.ceil(launchJson.length / 1024), JSON_BYTES_MAX / 1024];
+  const what = `the configuration of "${name}" takes ${size} KiB, and a migration carries at most ${limit} KiB`;
+  const hint =
+    kind === 'libvirt'
+      ? 'Its XML counts twice, as it runs and as it is defined. Shorten its description or metadata, or delete snapshots.'
+      : 'Its command line, devices and backing chains count. Restart it with fewer, or with long values in files (file=, path=).';
+  return new DwcpError('ERR_DWCP_LIMIT', what, { hint });
 }
 
 function unfitForPostcopy(

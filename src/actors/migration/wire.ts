@@ -10,6 +10,7 @@ import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
+  JSON_BYTES_MAX,
   type MigrationMessage,
   type MigrationTerms,
   RECEIVED_BLOCK_PAGES,
@@ -22,7 +23,6 @@ import { accept } from '../../util/input/form.ts';
 import { guestName as guestNameForm } from '../../util/input/name.ts';
 import { decodeDigests, encodeDigests } from './digest-wire.ts';
 
-const JSON_BYTES_MAX = 64 * 1024;
 const MACHINE_KEYS_MAX = 256;
 const FIRST_DIFFERENT_MAX = 64;
 

@@ -76,6 +76,25 @@ export function chardevMonitorOf({
   return { chardev, isControl: type === 'monitor-qmp' };
 }
 
+/** The source's side of `checkArguments`. Throws `ERR_DWCP_LIMIT` for what no destination accepts. */
+export function withinLimits(args: readonly string[]): readonly string[] {
+  const refuse = (what: string, hint: string): never => {
+    throw new DwcpError('ERR_DWCP_LIMIT', `the VM's command line has ${what}`, { hint });
+  };
+  if (args.length > ARGUMENTS_MAX) {
+    refuse(
+      `${args.length} arguments, and a migration carries at most ${ARGUMENTS_MAX}`,
+      'Hot-plugged devices count too. Unplug some, or restart the VM with fewer options.',
+    );
+  }
+  const at = args.findIndex((arg) => arg.length > ARGUMENT_BYTES_MAX);
+  if (at < 0) return args;
+  return refuse(
+    `a value of ${args[at]?.length} characters after ${args[at - 1]}, and a migration carries at most ${ARGUMENT_BYTES_MAX}`,
+    'Restart the VM with a shorter value, or with that value in a file (file=, path=).',
+  );
+}
+
 /** Throws `ERR_DWCP_PROTOCOL` unless the arguments are a list of strings within the size limits. */
 export function checkArguments(args: unknown): readonly string[] {
   if (!Array.isArray(args) || args.length > ARGUMENTS_MAX) {

@@ -43,6 +43,9 @@ export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
  */
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
+/** The longest JSON field that any release accepts, such as a VM's launch data. */
+export const JSON_BYTES_MAX: number = 64 * 1024;
+
 /**
  * How many page hashes the source requests at once when it asks which pages the destination already
  * has. The reply is then 64 KiB.

@@ -16,7 +16,7 @@ import { passwordWarnings } from '../consoles/passwords.ts';
 import { createdFiles } from '../host-files/created-files.ts';
 import { permissionsOf } from '../host-files/directories.ts';
 import { pidFileOf } from '../host-files/pid-file.ts';
-import { portableArguments } from '../launch-arguments.ts';
+import { portableArguments, withinLimits } from '../launch-arguments.ts';
 import { monitorPaths } from '../monitors.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
@@ -58,7 +58,7 @@ export async function describeLaunch(
   for (const warning of passwordWarnings(args)) remarks.warn(warning);
   const shared = sharedDisks.map((disk) => placed(disk, folder));
   return {
-    args: portableArguments(await withCurrentDisplays(qmp, args), null),
+    args: withinLimits(portableArguments(await withCurrentDisplays(qmp, args), null)),
     sharedDisks: shared,
     folder,
     vm,

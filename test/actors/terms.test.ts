@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { termsOf } from '../../src/actors/migration/terms.ts';
+import { decodeTerms, encodeTerms } from '../../src/actors/migration/wire.ts';
+import { checkArguments, withinLimits } from '../../src/hypervisors/qemu/launch-arguments.ts';
+
+function termsWithLaunchOf(length: number): ReturnType<typeof termsOf> {
+  const launch = { a: 'x'.repeat(length - '{"a":""}'.length) };
+  const vm = { kind: 'qemu', name: 'db', memoryBytes: 4096, pageBytes: 4096, machine: {}, launch } as const;
+  const name = { migrationId: 'm1', transferId: 1, epoch: 1 };
+  return termsOf(name, vm, { to: 'b' }, { resumeGraceMs: 0 });
+}
+
+test('the source refuses exactly the launch data that a destination would', () => {
+  const [most, more] = [termsWithLaunchOf(65_536), termsWithLaunchOf(65_537)];
+  assert.ok(most.ok && !more.ok);
+  assert.equal(decodeTerms('m1', encodeTerms(most.value)).launchJson.length, 65_536);
+  assert.equal(more.error.code, 'ERR_DWCP_LIMIT');
+  assert.match(more.error.message, /"db" takes 65 KiB.* at most 64 KiB/);
+  assert.match(more.error.hint ?? '', /command line/);
+});
+
+test('the source refuses exactly the command lines that a destination would', () => {
+  const words = (count: number): string[] => Array(count).fill('-S');
+  const long = (length: number): string[] => ['-append', 'x'.repeat(length)];
+  for (const args of [words(512), long(4096)])
+    assert.deepEqual(checkArguments(withinLimits(args)), args);
+  const code = 'ERR_DWCP_LIMIT';
+  assert.throws(() => withinLimits(words(513)), { code, message: /513 arguments.* 512$/ });
+  assert.throws(() => withinLimits(long(4097)), { code, message: /after -append.* 4096$/ });
+});
