@@ -4,6 +4,7 @@
  */
 
 import type { Guest, GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
+import type { OnProgress } from '../../src/ports/vmm/progress.ts';
 import {
   type Completion,
   DwcpError,
@@ -21,6 +22,7 @@ import { type QemuOptions, SimQemu } from './qemu/qemu.ts';
 
 /** The time that a host takes for a request, drawn each time. */
 const QUICK_US: readonly [number, number] = [30, 600];
+const LOOK_US = 5_000_000;
 const START_US: readonly [number, number] = [2_000, 60_000];
 
 /** Shared by all hosts of a world. */
@@ -50,6 +52,8 @@ export type GuestSpec = Pick<
 export class HostGuests {
   /** Whether the host has the bridge that all VMs use. */
   hasBridge = true;
+  /** By VM: for how many looks of 5 s its starting process makes progress, and then makes none. */
+  readonly slowStarts: Map<string, { reports: number; silences?: number }> = new Map();
   readonly host: SimHost;
   readonly world: GuestWorld;
   readonly sockets: LocalSockets;
@@ -135,6 +139,19 @@ export class HostGuests {
 
   afterStart(run: () => void): void {
     this.later(START_US, run);
+  }
+
+  /** As `afterStart`, for a process that may be in `slowStarts`. */
+  afterStartOf(vm: string, onProgress: OnProgress | undefined, run: () => void): void {
+    const { reports = 0, silences = 0 } = this.slowStarts.get(vm) ?? {};
+    const look = (count: number): void => {
+      if (count === reports + silences) return this.afterStart(run);
+      this.later([LOOK_US, LOOK_US], () => {
+        if (count < reports) onProgress?.({ pid: 0 });
+        look(count + 1);
+      });
+    };
+    look(0);
   }
 
   /** SIGSTOP takes effect at once, but the agent sees all threads stopped only a little later. */

@@ -81,9 +81,11 @@ export function lacksMemory(
   const neededBytes = smallPagesBytes(ram);
   const freeBytes = promisableBytes(host);
   if (neededBytes <= freeBytes) return null;
-  const setting = memoryOvercommit === 1 ? '' : `, with its memoryOvercommit of ${memoryOvercommit}`;
+  const setting =
+    memoryOvercommit === 1 ? '' : `, with its memoryOvercommit of ${memoryOvercommit}`;
   const free = `${formatBytes(freeBytes)} are free and unreserved on the destination${setting}`;
-  const hint = 'Free memory on the destination, raise memoryOvercommit in its configuration, or choose another host.';
+  const hint =
+    'Free memory on the destination, raise memoryOvercommit in its configuration, or choose another host.';
   const pooledBytes = Math.max(0, ...pools.values());
   const isInPool = pooledBytes >= neededBytes;
   const pool = ` Its ${formatBytes(pooledBytes)} of free huge pages can be used only by VMs configured for huge pages.`;

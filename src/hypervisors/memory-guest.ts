@@ -204,7 +204,11 @@ function preflight(description: GuestDescription, host: MemoryHost): DwcpError |
     const message = `the destination cannot run "${description.name}": the VM needs CPU architecture ${architecture}, and the destination is ${process.arch}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
-  return lacksMemory(description.name, [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }], host);
+  return lacksMemory(
+    description.name,
+    [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }],
+    host,
+  );
 }
 
 interface LaunchOptions {

@@ -1,6 +1,5 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
-import type { MemoryHost } from './free-memory.ts';
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
 import type { Target } from '../ports/vmm/disk-images.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
@@ -11,6 +10,7 @@ import { accept, listOf } from '../util/input/form.ts';
 import { argument, path } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
+import type { MemoryHost } from './free-memory.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
 import { identifyProcess } from './process-fence.ts';
 import { withConfigFiles } from './qemu/config-files.ts';

@@ -6,7 +6,14 @@ import { checkArguments, withinLimits } from '../../src/hypervisors/qemu/launch-
 
 function termsWithLaunchOf(length: number): ReturnType<typeof termsOf> {
   const launch = { a: 'x'.repeat(length - '{"a":""}'.length) };
-  const vm = { kind: 'qemu', name: 'db', memoryBytes: 4096, pageBytes: 4096, machine: {}, launch } as const;
+  const vm = {
+    kind: 'qemu',
+    name: 'db',
+    memoryBytes: 4096,
+    pageBytes: 4096,
+    machine: {},
+    launch,
+  } as const;
   const name = { migrationId: 'm1', transferId: 1, epoch: 1 };
   return termsOf(name, vm, { to: 'b' }, { resumeGraceMs: 0 });
 }

@@ -126,7 +126,11 @@ test('what a migration is about to fill is no room, until it lets go of it', () 
 test('overcommit adds a share of the memory outside huge pages, and a refusal names it', () => {
   const root = host(0, [{ args: ['qemu-system-x86_64', '-m', '100G'], touchedGib: 10 }]);
   const fields = Object.entries({ MemTotal: 120, Hugetlb: 20, MemAvailable: 80 });
-  plant(root, 'proc/meminfo', fields.map(([key, gib]) => `${key}: ${gib * KIB_PER_GIB} kB\n`).join(''));
+  plant(
+    root,
+    'proc/meminfo',
+    fields.map(([key, gib]) => `${key}: ${gib * KIB_PER_GIB} kB\n`).join(''),
+  );
   assert.equal(capacityBytes({ root }), 0);
   assert.match(lacksMemory('db', SMALL(1), { root })?.hint ?? '', /raise memoryOvercommit/);
   const generous = { root, memoryOvercommit: 1.5 };

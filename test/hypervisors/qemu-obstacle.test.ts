@@ -27,7 +27,10 @@ function scratch(t: TestContext): string {
 
 /** Starts a VM with one NUMA node per path, each backed by that path. */
 async function start(t: TestContext, paths: readonly string[], share: string = 'on') {
-  return startWith(t, paths.map((path) => `memory-backend-file,share=${share},mem-path=${path}`));
+  return startWith(
+    t,
+    paths.map((path) => `memory-backend-file,share=${share},mem-path=${path}`),
+  );
 }
 
 async function startWith(t: TestContext, backends: readonly string[]) {

@@ -1,6 +1,10 @@
 /** A destination that takes pages while its process starts, and says `started` later. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import {
+  type DestinationInput,
+  DestinationMachine,
+} from '../../src/protocols/migration/destination.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { assertMoved } from './migration-scenes.ts';
 import { REFERENCE } from './migration-world/migration-script.ts';
@@ -49,6 +53,27 @@ test('a destination that never starts is given up', () => {
   world.fireTimers();
   assert.equal(settle(world).settledBy, 'stayed');
   assert.deepEqual(world.guest.copies, { source: 'running', destination: 'absent' });
+});
+
+test('a slow start is abandoned once its migration is aborted, and not before', () => {
+  const { terms } = waiting();
+  const begin = { type: 'asked', terms } as const;
+  const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  const step = (input: DestinationInput) => machine.step({ ...input, nowUs: 0 });
+  const progress = { type: 'incomingProgress', slow: { pid: 7 } } as const;
+  step({ type: 'start' });
+  assert.deepEqual(step(progress), [{ type: 'send', after: null, message: { type: 'starting' } }]);
+  step({ type: 'cancel' });
+  assert.deepEqual(step(progress), [{ type: 'abandonStart', slow: { pid: 7 } }]);
+});
+
+test("a destination's reports of progress restart the source's timeout for an hour at most", () => {
+  const { source } = waiting();
+  const restarts = (minutes: number): boolean =>
+    source
+      .step({ type: 'message', message: { type: 'starting' }, nowUs: minutes * 60e6 })
+      .some(({ type }) => type === 'setTimer');
+  assert.deepEqual([1, 60, 62].map(restarts), [true, true, false]);
 });
 
 test('pages that came from storage do not count in the rate that predicts the downtime', () => {

@@ -70,7 +70,9 @@ export class SimSlot implements DestinationSlot {
       const { guest } = started.value;
       guest.settings.begin(this.#settings, (saved) => done(saved.ok ? started : saved));
     };
-    if (this.#started.length === 0 && !this.#isEarly) this.#guests.afterStart(start);
+    const { description, onProgress } = this.#options;
+    if (this.#started.length === 0 && !this.#isEarly)
+      this.#guests.afterStartOf(description.name, onProgress, start);
     else this.#guests.later(REPLACEMENT_US, start);
   }
 

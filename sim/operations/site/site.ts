@@ -179,7 +179,10 @@ export class Site {
           outcomeOf(() => void judgeNeeds(unmetOn(guests, [BRIDGE]), 'start')),
         );
       },
-      open: (vm, spec, done) => this.#boot(host, vm, spec, done),
+      open: (vm, spec, done, _templates, onProgress) =>
+        this.agents
+          .guests(host)
+          .afterStartOf(vm, onProgress, () => this.#boot(host, vm, spec, done)),
       volumes: simVolumeHost(host),
       lastImageEpoch: (vm) => imageRecordsOf(host).of(vm)[0]?.epoch ?? 0,
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
@@ -193,13 +196,11 @@ export class Site {
   }
 
   #boot(host: SimHost, vm: string, spec: VmSpec, done: Completion<Guest>): void {
-    this.agents.guests(host).afterStart(() => {
-      if (!this.beginBoot(host, vm, spec)) {
-        return done(failed(new DwcpError('ERR_DWCP_GUEST_FAILED', `"${vm}" ended as it started`)));
-      }
-      const epoch = this.agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
-      bootGuest(this.agents.guests(host), guestSpecOf(vm, spec, epoch), done);
-    });
+    if (!this.beginBoot(host, vm, spec)) {
+      return done(failed(new DwcpError('ERR_DWCP_GUEST_FAILED', `"${vm}" ended as it started`)));
+    }
+    const epoch = this.agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
+    bootGuest(this.agents.guests(host), guestSpecOf(vm, spec, epoch), done);
   }
 }
 

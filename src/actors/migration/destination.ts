@@ -244,7 +244,7 @@ export class DestinationSession {
         return context.effect(() => prepared(incoming).discard(done));
       }
       case 'abandonStart':
-        return context.effect(() => effect.process.abandon?.());
+        return context.effect(() => effect.slow.abandon?.());
       case 'digests': {
         const { firstPage, pageCount } = effect;
         const done = context.completion<Digests>((outcome) =>
@@ -319,7 +319,7 @@ export class DestinationSession {
       description: descriptionOf(terms, this.#options),
       mayPostcopy: terms.allowPostcopy,
       onFailure: (error) => void onFailure(error),
-      onProgress: (process) => void tell({ type: 'incomingProgress', process }),
+      onProgress: (slow) => void tell({ type: 'incomingProgress', slow }),
       onStarted: (reference) => onProcess({ type: 'incomingStarted', reference }),
       onReplaced: (reference, reason) => onProcess({ type: 'incomingReplaced', reference, reason }),
       onReturn: (data) => {

@@ -5,7 +5,11 @@
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
-import { JSON_BYTES_MAX, type MigrationTerms, RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
+import {
+  JSON_BYTES_MAX,
+  type MigrationTerms,
+  RESUME_GRACE_MS_MAX,
+} from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 

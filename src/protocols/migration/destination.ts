@@ -149,7 +149,7 @@ function take(state: DestinationState, input: DestinationInput): void {
     case 'digests':
       return compare(state, input.firstPage, input.outcome);
     case 'incomingProgress':
-      return progressed(state, input.process);
+      return progressed(state, input.slow);
     case 'incomingStarted':
       return started(state, input.reference);
     case 'incomingReplaced':

@@ -62,7 +62,9 @@ export function chooseHost(
   const what = `no host can run "${vm.name}" because of the placement rules: ${conflict(refusals).join(' and ')}`;
   const reasons = refusals.slice(0, 5).map(({ host, reason }) => `On ${host}, ${reason}.`);
   if (refusals.some(({ rule }) => rule === 'room'))
-    reasons.push('To let a host promise more memory than it has, raise memoryOvercommit in its configuration.');
+    reasons.push(
+      'To let a host promise more memory than it has, raise memoryOvercommit in its configuration.',
+    );
   return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint: reasons.join(' ') }));
 }
 

@@ -169,6 +169,8 @@ export class DestinationSide {
         return;
       case 'recheck':
         throw new Error('this world holds no migration');
+      case 'abandonStart':
+        return effect.slow.abandon?.();
       default:
         return this.#world.perform('destination', effect, step);
     }

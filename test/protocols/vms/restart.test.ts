@@ -8,7 +8,7 @@ import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
 import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
-import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
+import { type LoopInput, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
 import {
   isRestartWanted,
@@ -35,15 +35,22 @@ function ended(ending: Ending, host = 'a', bootId = 'now'): Scene {
   return scene;
 }
 
-function run({ log }: Scene, host: string, boots = true): number {
-  const epoch = log.apply({ type: 'register', vm: 'x', host }).vm?.epoch ?? assert.fail();
-  if (boots) assert.ok(log.apply({ type: 'ran', vm: 'x', host, epoch, images: [] }).ok);
-  assert.ok(log.apply({ type: 'unregister', vm: 'x', host, epoch }).ok);
+function run({ log }: Scene, host: string, boots = true, vm = 'x'): number {
+  const epoch = log.apply({ type: 'register', vm, host }).vm?.epoch ?? assert.fail();
+  if (boots) assert.ok(log.apply({ type: 'ran', vm, host, epoch, images: [] }).ok);
+  assert.ok(log.apply({ type: 'unregister', vm, host, epoch }).ok);
   return epoch;
 }
 
-function report({ log }: Scene, epoch: number, ending: Ending, host = 'a', bootId = 'now') {
-  const command = { type: 'ended', vm: 'x', host, epoch, ending, bootId } as const;
+function report(
+  { log }: Scene,
+  epoch: number,
+  ending: Ending,
+  host = 'a',
+  bootId = 'now',
+  vm = 'x',
+) {
+  const command = { type: 'ended', vm, host, epoch, ending, bootId } as const;
   assert.deepEqual(decodeCommand(encodeCommand(command)), command);
   return log.apply(command).ok;
 }
@@ -239,4 +246,23 @@ test('a guest that ignores a stop gets a warning, but the next run of a stopped 
   assert.deepEqual(unfinishedStops(scene.known), []);
   assert.ok(report(scene, vm?.epoch ?? 0, 'stopped'));
   assert.match(unfinishedStops(scene.known).join(), /^x was asked to stop but still runs/);
+});
+
+test('a VM that is slow to start keeps no other from restarting, and is not tried twice', () => {
+  const scene = ended('hostDown');
+  scene.log.apply({ ...DEFINITION, key: `${DEFINITION_PREFIX}y`, revision: 0, text: '{}' });
+  assert.ok(report(scene, run(scene, 'a', true, 'y'), 'hostDown', 'a', 'now', 'y'));
+  const loop = new RestartLoop(scene.known, 0);
+  const started = (input: LoopInput): string =>
+    loop
+      .step(input)
+      .map(({ vm }) => vm)
+      .join();
+  const poll = { type: 'poll', nowUs: 0 } as const;
+  const tried = { type: 'tried', host: 'a', error: null, nowUs: 0 } as const;
+  assert.deepEqual([started(poll), started(poll)], ['x', '']);
+  assert.equal(started({ type: 'slow', vm: 'x', nowUs: 0 }), 'y');
+  assert.equal(started({ ...tried, vm: 'y' }), '');
+  assert.equal(started({ ...poll, nowUs: 60 * SECOND }), 'y');
+  assert.equal(started({ ...tried, vm: 'x' }), '');
 });

@@ -3,11 +3,11 @@
  * VM.
  */
 
-import type { MemoryHost } from '../../free-memory.ts';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { MemoryHost } from '../../free-memory.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
 import { folderOf } from '../../vmm/find-process.ts';

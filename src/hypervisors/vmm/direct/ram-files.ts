@@ -65,7 +65,9 @@ export async function findRam(qmp: QmpAsker, pid: number): Promise<FoundRam> {
     const type = objects.find((each) => each.path === path)?.type;
     if (type === MEMFD && (await sendsMemfd(qmp))) return { reason: memfdReason(id) };
     if (type !== MEMFD && type !== FILE_BACKEND)
-      return { reason: `its RAM "${id}" is a ${type}, and only a file or a memfd can be shared with dwcp` };
+      return {
+        reason: `its RAM "${id}" is a ${type}, and only a file or a memfd can be shared with dwcp`,
+      };
     mapped ??= sharedFiles(pid);
     const address = addresses.get(id);
     // The address is best, because the path may be a directory or name another file by now.
@@ -75,7 +77,8 @@ export async function findRam(qmp: QmpAsker, pid: number): Promise<FoundRam> {
         : type === MEMFD
           ? memfdBySize(sizeBytes, mapped)
           : fileByPath(await get<string>('mem-path'), sizeBytes, pid, mapped);
-    if (file === undefined) return { reason: `dwcp cannot tell which of QEMU's files holds its RAM "${id}"` };
+    if (file === undefined)
+      return { reason: `dwcp cannot tell which of QEMU's files holds its RAM "${id}"` };
     files.push({ ...file, id });
   }
   if (files.length === 0) return { reason: 'its RAM is not in a shared file' };

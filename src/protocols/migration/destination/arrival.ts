@@ -59,9 +59,9 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
 }
 
 /** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */
-export function progressed(state: DestinationState, process: SlowProcess): void {
+export function progressed(state: DestinationState, slow: SlowProcess): void {
   if (state.wantDiscard) {
-    if (state.busy === 'prepareIncoming') state.emit({ type: 'abandonStart', process });
+    if (state.busy === 'prepareIncoming') state.emit({ type: 'abandonStart', slow });
   } else if (state.isUndecided) state.send({ type: 'starting' });
 }
 

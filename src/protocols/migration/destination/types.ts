@@ -49,7 +49,7 @@ export type DestinationInput =
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
-  | { readonly type: 'incomingProgress'; readonly process: SlowProcess }
+  | { readonly type: 'incomingProgress'; readonly slow: SlowProcess }
   | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
   | { readonly type: 'incomingFailed'; readonly error: DwcpError }
   | {
@@ -79,7 +79,7 @@ export type DestinationEffect =
   | { readonly type: 'arrivePaused' }
   | { readonly type: 'discard' }
   /** Makes the pending `prepareIncoming` fail soon, if the process allows it. */
-  | { readonly type: 'abandonStart'; readonly process: SlowProcess }
+  | { readonly type: 'abandonStart'; readonly slow: SlowProcess }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'finished'; readonly result: DestinationResult };
 
