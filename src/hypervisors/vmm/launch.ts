@@ -146,7 +146,7 @@ function overdue(why: Overdue, runDirectory: string): DwcpError {
     why === 'stalled'
       ? [
           `it made no progress for ${START_STALL_MS / 1000} s`,
-          'It used no processor time and took no memory, so it was waiting: probably for storage, or for the other end of a socket or pipe.',
+          'In that time it used no processor time and took no memory, so it was waiting: probably for storage, or for the other end of a socket or pipe.',
         ]
       : [
           `it was still busy after ${PROGRESS_MS_MAX / 60_000} minutes, which is the limit`,

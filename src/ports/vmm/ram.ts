@@ -22,6 +22,8 @@ export interface DestinationRam {
    * Absent if loading the device state never writes to RAM.
    */
   readonly isTouchedByQemu?: (page: number) => boolean;
+  /** Nothing has written to it yet, although QEMU may have allocated it ahead. */
+  readonly isUnwritten?: boolean;
   readonly region: RamRegion;
 }
 

@@ -71,6 +71,20 @@ test('two NUMA nodes move directly, and each is allocated ahead at the destinati
     assert.deepEqual([sharedFiles(pid).length, filledBytes(pid)], [2, 64 * MIB]);
   }));
 
+test('a node that is allocated ahead does not fill the holes of the other', () =>
+  withHosts(async ({ a, b }) => {
+    const nodes = ['low,size=24M,prealloc=on', 'high,size=40M'].flatMap((node) => [
+      ...['-object', `memory-backend-memfd,share=on,id=${node}`],
+      ...['-numa', `node,memdev=${node.split(',')[0]}`],
+    ]);
+    const machine = ['-machine', 'q35,accel=tcg', '-m', '64M', '-nodefaults'];
+    await a.startGuest('qemu', 'vm', { args: [...machine, ...nodes, '-display', 'none'] });
+    const { memory, verified } = await a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
+    assert.deepEqual([memory, verified], ['direct', true]);
+    const filled = filledBytes((await b.guests())[0]?.pid ?? 0);
+    assert.ok(filled >= 24 * MIB && filled < 48 * MIB, `${filled} bytes of 64 MiB are allocated`);
+  }));
+
 test('a strict comparison leaves the holes of a sparse guest alone', () =>
   withHosts(async (hosts) => {
     await start(hosts, LOUD);

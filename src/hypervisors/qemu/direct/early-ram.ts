@@ -10,15 +10,21 @@ import type { DestinationTerms } from '../launch/destination-terms.ts';
 
 /** A refusal then comes after pages were sent and tracked, which a small VM's copy does not repay. */
 const EARLY_BYTES_MIN = 512 * 2 ** 20;
-/** The options with which a PC's QEMU touches RAM as it starts. Other machines always may. */
-const TOUCHES_RAM = /prealloc|mem-lock|mlock|\bloader\b/;
+/** The options with which a PC's QEMU touches RAM as it starts. Other machines always may write. */
+const ALLOCATES_RAM = /prealloc|mem-lock|mlock/;
+const WRITES_RAM = /\bloader\b/;
 
 /** Set once a QEMU has touched its RAM against expectation. */
 let wasSurprised = false;
 
+/** Whether new RAM still holds only zeros once this QEMU has started. */
+export function leavesZeros({ vm, args }: DestinationTerms): boolean {
+  const isPc = vm?.machine.startsWith('pc-') === true;
+  return isPc && !wasSurprised && !args.some((arg) => WRITES_RAM.test(arg));
+}
+
 export function mayFillEarly(terms: DestinationTerms, files: readonly RamPath[]): boolean {
-  const isPc = terms.vm?.machine.startsWith('pc-') === true;
-  const isLeftAlone = isPc && !wasSurprised && !terms.args.some((arg) => TOUCHES_RAM.test(arg));
+  const isLeftAlone = leavesZeros(terms) && !terms.args.some((arg) => ALLOCATES_RAM.test(arg));
   // Whether this host has the VM's user shows only at the start, and must be known before any page.
   const isAdmitted = terms.confinement.account === null;
   return terms.awaitsStart && isAdmitted && isLeftAlone && sizeOfAll(files) >= EARLY_BYTES_MIN;

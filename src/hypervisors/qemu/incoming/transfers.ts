@@ -80,7 +80,7 @@ export class IncomingTransfers {
 
   #offer({ path: { reason }, qemuPath }: TransferParts): QemuEndpoint['memory'] {
     if (this.#memory !== null) {
-      const isEmpty = this.#memory.wasEmpty;
+      const isEmpty = this.#memory.wasZeroed;
       const holdsPages = this.#slot.hasFormerRam && !isEmpty;
       return { path: 'direct', isEmpty, holdsPages, isStarting: qemuPath === null };
     }

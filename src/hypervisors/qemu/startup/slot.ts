@@ -28,7 +28,7 @@ import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { removeRunDirectory } from '../../vmm/run-directory.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
-import { checkLeftAlone, mayFillEarly } from '../direct/early-ram.ts';
+import { checkLeftAlone, leavesZeros, mayFillEarly } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { keptFiles } from '../disks/kept-files.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
@@ -135,10 +135,12 @@ export class RealSlot implements DestinationSlot {
   }
 
   mapRam(): DestinationRam {
+    const isNew = this.keepsRam && !this.hasFormerRam && !this.#isMapped;
     this.#isMapped = true;
     return {
       ...destinationRam(() => this.#current?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
+      isUnwritten: isNew && leavesZeros(this.#parts.terms),
     };
   }
 

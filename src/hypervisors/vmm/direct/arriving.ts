@@ -26,7 +26,7 @@ import { digestOfZeros, withoutNever } from '../digests/landed-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 export class ArrivingMemory {
-  /** The RAM was untouched, so the source may skip the pages that its guest never touched. */
+  /** The RAM was untouched. */
   readonly wasEmpty: boolean;
   readonly #ram: DestinationRam;
   readonly #digestKey: DigestKey;
@@ -74,6 +74,11 @@ export class ArrivingMemory {
     const digests = host.digestPages(region, firstPage, pageCount, holes, this.#digestKey);
     this.#before.set(digests, firstPage * PAGE_DIGEST_BYTES);
     return host.hashPages({ region, firstPage, key, holes }, pageCount);
+  }
+
+  /** The RAM held only zeros, so the source may skip the pages that its guest never touched. */
+  get wasZeroed(): boolean {
+    return this.wasEmpty || this.#ram.isUnwritten === true;
   }
 
   /**
@@ -142,7 +147,7 @@ export class ArrivingMemory {
    * unchanged from an earlier attempt.
    */
   #withEarlierPages(landed: Digests, firstPage: number): Digests {
-    if (this.wasEmpty) {
+    if (this.wasZeroed) {
       this.#zeros ??= digestOfZeros(this.#digestKey);
       const zeros = this.#zeros;
       return landed.map((run) => ({ ...run, bytes: withoutNever(run.bytes, zeros) }));
