@@ -3,9 +3,7 @@
  * `DwcpError`.
  */
 
-import { X509Certificate } from 'node:crypto';
-import { createSecureContext } from 'node:tls';
-import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';
+import { Client, type ServiceError } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
 import type {
   ClaimReceipt,
@@ -21,7 +19,6 @@ import type {
   MoveCheck,
 } from '../api.ts';
 import type { NodeIdentity } from '../identity/authority.ts';
-import { nodeIdOf } from '../identity/node-id.ts';
 import type { DefinedDomain, DomainOptions } from '../ports/domains.ts';
 import type {
   GroupMoves,
@@ -36,12 +33,12 @@ import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
-import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { fromGrpcError } from './admin-error.ts';
 import { membersFromWire } from './admin-group.ts';
 import { type AdminMethod, adminMethods, type MessageClass } from './admin-methods.ts';
 import type { RecoveryAnswer, RecoveryOrder } from './admin-recovery.ts';
+import { clientCredentials } from './admin-tls.ts';
 import {
   type AgentStatus,
   guestFromWire,
@@ -86,12 +83,16 @@ export class AdminClient {
 
   constructor(options: AdminClientOptions) {
     this.#address = formatAddress(options.address);
-    this.#client = new Client(this.#address, clientCredentials(options), {
-      // Certificates contain dwcp node ids and not DNS names, so `checkServerIdentity` below does
-      // the name check.
-      'grpc.ssl_target_name_override': 'dwcp',
-      'grpc.max_receive_message_length': ANSWER_BYTES_MAX,
-    });
+    this.#client = new Client(
+      this.#address,
+      clientCredentials(options.identity, options.expectedNode),
+      {
+        // Certificates contain dwcp node ids and not DNS names, so `checkServerIdentity` below does
+        // the name check.
+        'grpc.ssl_target_name_override': 'dwcp',
+        'grpc.max_receive_message_length': ANSWER_BYTES_MAX,
+      },
+    );
   }
 
   async status(): Promise<AgentStatus> {
@@ -366,27 +367,4 @@ export class AdminClient {
       signal?.addEventListener('abort', () => call.cancel());
     });
   }
-}
-
-function clientCredentials(options: AdminClientOptions): ChannelCredentials {
-  const { identity, expectedNode } = options;
-  const context = createSecureContext({
-    ca: identity.authorityPem,
-    cert: identity.certificatePem,
-    key: identity.privateKeyPem,
-    minVersion: 'TLSv1.3',
-  });
-  return ChannelCredentials.createFromSecureContext(context, {
-    checkServerIdentity: (_host, certificate) => {
-      const name = nodeIdOf(new X509Certificate(certificate.raw));
-      if (expectedNode === null || name === expectedNode) return undefined;
-      return new DwcpError(
-        'ERR_DWCP_IDENTITY',
-        `connected to the wrong host: the agent is "${name}", not "${expectedNode}"`,
-        {
-          hint: 'Check that --config and --agent refer to the same host.',
-        },
-      );
-    },
-  });
 }

@@ -6,7 +6,6 @@
 import type { StartNodeOptions } from '../../api.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
-import { NO_RULES } from '../../ports/placement.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
@@ -15,7 +14,7 @@ import { refusalToOpen } from '../../protocols/vms/boot.ts';
 import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
 import { APPLIED_WITHIN_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
-import { hasFencing, shutdownWaitMs } from '../../protocols/vms/fence.ts';
+import { shutdownWaitMs } from '../../protocols/vms/fence.ts';
 import type {
   BootAction,
   FenceProof,
@@ -38,14 +37,14 @@ import { askAll } from './ask-all.ts';
 import { definitionOf, maybeCoveredImages, unloggedSnapshot } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatch } from './domains/watch.ts';
-import { fenceMonitorActor } from './fence-monitor.ts';
-import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
+import type { FencingNews, FencingParts } from './fencing.ts';
 import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
 import { mayBeSlow, readProof, readRequest } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { SlowProcesses } from './slow-processes.ts';
+import { spawnFencing } from './spawn-fencing.ts';
 
 export interface VmsParts
   extends KnowledgeParts,
@@ -104,9 +103,14 @@ export class SpawnedVms {
       }),
     );
     router.register(PREFIX, this.#calls, 'lose');
-    this.#fencing = this.#spawnFencing(host);
     const { known, domains } = this;
     const showObstacle = this.#showObstacle.bind(this);
+    this.#fencing = spawnFencing(host, parts, {
+      known,
+      failOver: (vm, done) => this.run(new Failover(vm, known), done),
+      pokeLog: () => this.#definitions.catchUp(() => {}),
+      showObstacle,
+    });
     const settings = {
       vms: parts.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
       timeoutMs: parts.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
@@ -117,32 +121,6 @@ export class SpawnedVms {
     this.#restarts = ends && host.spawn(restartActor({ ...parts, known, ends, run, showObstacle }));
     if (ports.domains === undefined) return;
     host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
-  }
-
-  #spawnFencing(host: ActorHost): ActorRef<FencingNews> {
-    const { fencing = {}, ports, placement, view, warn } = this.#parts;
-    const { known } = this;
-    const given = Object.entries(fencing).filter(([, value]) => value !== undefined);
-    const settings = { ...NO_FENCING, ...Object.fromEntries(given) };
-    view.canFailOver = (vm) => {
-      if (!hasFencing(settings)) return false;
-      const needs = known.needsOf(vm);
-      return needs.ok && needs.value.diskHost === null;
-    };
-    const monitor = settings.monitorMs > 0 && hasFencing(settings) && ports.monitorFence;
-    if (monitor) host.spawn(fenceMonitorActor({ known, settings, monitor, view, warn }));
-    return host.spawn(
-      fencingActor({
-        known,
-        settings,
-        fence: ports.fence,
-        priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
-        failOver: (vm, done) => this.run(new Failover(vm, known), done),
-        pokeLog: () => this.#definitions.catchUp(() => {}),
-        showObstacle: (vm, obstacle) => this.#showObstacle(vm, obstacle),
-        warn,
-      }),
-    );
   }
 
   run<T>(core: VmCore<T>, done: Completion<T>): void {
