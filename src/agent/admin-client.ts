@@ -3,9 +3,7 @@
  * `DwcpError`.
  */
 
-import { X509Certificate } from 'node:crypto';
-import { createSecureContext } from 'node:tls';
-import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';
+import { Client, type ServiceError } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
 import type {
   ClaimReceipt,
@@ -21,7 +19,6 @@ import type {
   MoveCheck,
 } from '../api.ts';
 import type { NodeIdentity } from '../identity/authority.ts';
-import { nodeIdOf } from '../identity/node-id.ts';
 import type { DefinedDomain, DomainOptions } from '../ports/domains.ts';
 import type {
   GroupMoves,
@@ -34,13 +31,14 @@ import type {
 import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
 import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
 import type { HostPort } from '../ports/transport.ts';
+import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
-import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { fromGrpcError } from './admin-error.ts';
 import { membersFromWire } from './admin-group.ts';
 import { type AdminMethod, adminMethods, type MessageClass } from './admin-methods.ts';
 import type { RecoveryAnswer, RecoveryOrder } from './admin-recovery.ts';
+import { clientCredentials } from './admin-tls.ts';
 import {
   type AgentStatus,
   guestFromWire,
@@ -61,8 +59,9 @@ import {
 } from './plan-wire.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
-/** A start has several steps, such as a trial of QEMU, and the agent allows each up to 25 s. */
-const START_WITHIN_MS = 120_000;
+const PROBE_EVERY_MS = 10_000;
+/** The agent follows a slow process itself. The rest covers other steps, such as a trial of QEMU. */
+const PROCESS_WITHIN_MS = PROGRESS_MS_MAX + 120_000;
 /**
  * The size limit of a reply. gRPC's default of 4 MiB is too small: VM definitions alone may take 8
  * MiB, and lists grow with the cluster.
@@ -84,12 +83,16 @@ export class AdminClient {
 
   constructor(options: AdminClientOptions) {
     this.#address = formatAddress(options.address);
-    this.#client = new Client(this.#address, clientCredentials(options), {
-      // Certificates contain dwcp node ids and not DNS names, so `checkServerIdentity` below does
-      // the name check.
-      'grpc.ssl_target_name_override': 'dwcp',
-      'grpc.max_receive_message_length': ANSWER_BYTES_MAX,
-    });
+    this.#client = new Client(
+      this.#address,
+      clientCredentials(options.identity, options.expectedNode),
+      {
+        // Certificates contain dwcp node ids and not DNS names, so `checkServerIdentity` below does
+        // the name check.
+        'grpc.ssl_target_name_override': 'dwcp',
+        'grpc.max_receive_message_length': ANSWER_BYTES_MAX,
+      },
+    );
   }
 
   async status(): Promise<AgentStatus> {
@@ -148,7 +151,7 @@ export class AdminClient {
   async startGuest(kind: string, name: string, options: object): Promise<GuestStatus> {
     const optionsJson = JSON.stringify(options);
     return guestFromWire(
-      await this.#call(adminMethods.startGuest, { kind, name, optionsJson }, START_WITHIN_MS),
+      await this.#callSlow(adminMethods.startGuest, { kind, name, optionsJson }),
     );
   }
 
@@ -223,11 +226,12 @@ export class AdminClient {
 
   /** Resolves with the host on which the VM was started. */
   async startVm(vm: string, host = ''): Promise<string> {
-    return (await this.#call(adminMethods.startVm, { vm, host }, START_WITHIN_MS)).host;
+    return (await this.#callSlow(adminMethods.startVm, { vm, host })).host;
   }
 
   async stopVm(vm: string, force = false, alreadyOff = false): Promise<string> {
-    return (await this.#call(adminMethods.stopVm, { vm, force, alreadyOff })).host;
+    const [method, request] = [adminMethods.stopVm, { vm, force, alreadyOff }];
+    return (await (force ? this.#callSlow(method, request) : this.#call(method, request))).host;
   }
 
   async setRules(vm: string, rules: VmRules | null): Promise<void> {
@@ -332,48 +336,35 @@ export class AdminClient {
     this.#client.close();
   }
 
+  /** Waits for a process to start or exit, for as long as the agent answers other calls. */
+  #callSlow<Q extends MessageClass, A extends MessageClass>(
+    method: AdminMethod<Q, A>,
+    request: Parameters<Q['encode']>[0],
+  ): Promise<ReturnType<A['decode']>> {
+    const silence = new AbortController();
+    const probe = (): unknown => this.migrations().catch((error) => silence.abort(error));
+    const probes = setInterval(probe, PROBE_EVERY_MS);
+    const answer = this.#call(method, request, PROCESS_WITHIN_MS, silence.signal);
+    return answer.finally(() => clearInterval(probes));
+  }
+
   #call<Q extends MessageClass, A extends MessageClass>(
     method: AdminMethod<Q, A>,
     request: Parameters<Q['encode']>[0],
     withinMs: number = ANSWER_WITHIN_MS,
+    signal?: AbortSignal,
   ): Promise<ReturnType<A['decode']>> {
     const { path, requestSerialize, responseDeserialize } = method;
     const deadline = Date.now() + withinMs;
     return new Promise((resolve, reject) => {
-      this.#client.makeUnaryRequest<Parameters<Q['encode']>[0], ReturnType<A['decode']>>(
-        path,
-        requestSerialize,
-        responseDeserialize,
-        request,
-        { deadline },
-        (error, value) => {
-          if (error !== null) reject(fromGrpcError(error, this.#address));
-          else if (value !== undefined) resolve(value);
-        },
-      );
+      const call = this.#client.makeUnaryRequest<
+        Parameters<Q['encode']>[0],
+        ReturnType<A['decode']>
+      >(path, requestSerialize, responseDeserialize, request, { deadline }, (error, value) => {
+        if (error !== null) reject(signal?.reason ?? fromGrpcError(error, this.#address));
+        else if (value !== undefined) resolve(value);
+      });
+      signal?.addEventListener('abort', () => call.cancel());
     });
   }
-}
-
-function clientCredentials(options: AdminClientOptions): ChannelCredentials {
-  const { identity, expectedNode } = options;
-  const context = createSecureContext({
-    ca: identity.authorityPem,
-    cert: identity.certificatePem,
-    key: identity.privateKeyPem,
-    minVersion: 'TLSv1.3',
-  });
-  return ChannelCredentials.createFromSecureContext(context, {
-    checkServerIdentity: (_host, certificate) => {
-      const name = nodeIdOf(new X509Certificate(certificate.raw));
-      if (expectedNode === null || name === expectedNode) return undefined;
-      return new DwcpError(
-        'ERR_DWCP_IDENTITY',
-        `connected to the wrong host: the agent is "${name}", not "${expectedNode}"`,
-        {
-          hint: 'Check that --config and --agent refer to the same host.',
-        },
-      );
-    },
-  });
 }

@@ -10,6 +10,7 @@ import { accept, listOf } from '../util/input/form.ts';
 import { argument, path } from '../util/input/name.ts';
 import { complete } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
+import type { MemoryHost } from './free-memory.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
 import { identifyProcess } from './process-fence.ts';
 import { withConfigFiles } from './qemu/config-files.ts';
@@ -80,7 +81,7 @@ export type QemuGuestOptions = {
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
   const open = async (host: GuestHost): Promise<Guest> => {
-    const { dataDir, directUnderKvm = DIRECT_UNDER_KVM } = host;
+    const { dataDir, directUnderKvm = DIRECT_UNDER_KVM, onProgress } = host;
     const runDirectory = makeRunDirectory(dataDir);
     const declared = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
@@ -101,7 +102,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: Inheritance): Promise<RunningQemu> =>
         withConsoles({ vm: name, args }, async (placed) => {
-          const start = { vm: name, qemu, args: placed, runDirectory, descriptors };
+          const start = { vm: name, qemu, args: placed, runDirectory, descriptors, onProgress };
           const account = async () =>
             admitAccount(name, await confinementIn(name, args), isForeign ? qemu.allow : {});
           const withTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
@@ -132,12 +133,12 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
 }
 
 async function launchOwn(
-  start: Pick<NeedyStart, 'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors'>,
+  start: Pick<NeedyStart, 'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors' | 'onProgress'>,
   images: readonly string[],
   isForeign: boolean,
 ): Promise<RunningQemu> {
-  const { vm, qemu, args, runDirectory, descriptors } = start;
-  if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors);
+  const { vm, qemu, args, runDirectory, descriptors, onProgress } = start;
+  if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors, onProgress);
   const confinement = await confinementIn(vm, args);
   if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
   return launchWithNeeds({
@@ -167,10 +168,11 @@ function checkOptions(options: QemuGuestOptions): void {
 }
 
 export function qemuHypervisor(
-  options: GuestHost & { readonly logger?: { warn(message: string): void } },
+  options: GuestHost & MemoryHost & { readonly logger?: { warn(message: string): void } },
 ): Hypervisor {
   const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
-  const host = { dataDir, qemu, directUnderKvm, network: options.network };
+  const { network, memoryOvercommit } = options;
+  const host = { dataDir, qemu, directUnderKvm, network, memoryOvercommit };
   void Chores.of(dataDir).recover((message) => options.logger?.warn(message));
   const reserved = new Set<Target>();
   return new QemuHypervisor({

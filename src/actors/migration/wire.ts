@@ -10,6 +10,7 @@ import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
+  JSON_BYTES_MAX,
   type MigrationMessage,
   type MigrationTerms,
   RECEIVED_BLOCK_PAGES,
@@ -22,7 +23,6 @@ import { accept } from '../../util/input/form.ts';
 import { guestName as guestNameForm } from '../../util/input/name.ts';
 import { decodeDigests, encodeDigests } from './digest-wire.ts';
 
-const JSON_BYTES_MAX = 64 * 1024;
 const MACHINE_KEYS_MAX = 256;
 const FIRST_DIFFERENT_MAX = 64;
 
@@ -87,6 +87,8 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       };
     case 'copied':
       return { copied: { migrationId } };
+    case 'starting':
+      return { starting: { migrationId } };
     case 'started':
       return { started: { migrationId } };
     case 'reattach':
@@ -186,6 +188,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   if (envelope.recheck) return { type: 'recheck', serial: envelope.recheck.serial ?? 0 };
   if (envelope.rechecked) return decodeRechecked(envelope.rechecked);
   if (envelope.copied) return { type: 'copied' };
+  if (envelope.starting) return { type: 'starting' };
   if (envelope.started) return { type: 'started' };
   if (envelope.reattach) return { type: 'reattach' };
   if (envelope.regain) return { type: 'regain' };

@@ -43,6 +43,9 @@ export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
  */
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
+/** The longest JSON field that any release accepts, such as a VM's launch data. */
+export const JSON_BYTES_MAX: number = 64 * 1024;
+
 /**
  * How many page hashes the source requests at once when it asks which pages the destination already
  * has. The reply is then 64 KiB.
@@ -122,6 +125,8 @@ export type MigrationMessage =
    * should repeat its last message, which may have been lost.
    */
   | { readonly type: 'reattach' }
+  /** The destination's process is slow to start, but has made progress since the last such message. */
+  | { readonly type: 'starting' }
   /** The destination's process, which was still starting at `prepareReply`, now waits for the VM. */
   | { readonly type: 'started' }
   /**

@@ -5,7 +5,9 @@
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
+import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { MemoryHost } from '../../free-memory.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
 import { folderOf } from '../../vmm/find-process.ts';
@@ -35,7 +37,7 @@ import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from 
 import { killAll, type ManagedQemu, manage } from './managed.ts';
 import { filesAtCutover } from './needed-files.ts';
 
-export interface QemuHost {
+export interface QemuHost extends MemoryHost {
   readonly dataDir: string;
   readonly qemu: QemuBinary;
   readonly directUnderKvm: boolean;
@@ -52,6 +54,7 @@ export interface DestinationParts extends QemuHost {
   readonly mayPostcopy: boolean;
   /** A dry run, which changes nothing on this host. */
   readonly isTrial?: boolean;
+  readonly onProgress?: OnProgress | undefined;
 }
 
 /**
@@ -109,7 +112,7 @@ export class DestinationQemu {
     this.#masks = maskingArguments(terms.args, terms.cpu, cpu);
     if (this.#masks.length === 0) return managed;
     guest.detach();
-    await killAll(runDirectory);
+    await killAll(runDirectory, this.#parts.onProgress);
     return this.start();
   }
 
@@ -179,6 +182,7 @@ export class DestinationQemu {
         images: writtenImages(terms.vm?.drives ?? []),
         mayPostcopy: this.#parts.mayPostcopy,
         laterFiles: files.laterFiles,
+        onProgress: this.#parts.onProgress,
         remarks: this.#parts.remarks,
       };
       return launchWithNeeds(this.#parts.isTrial ? asTrial(start) : start);

@@ -59,17 +59,25 @@ export class RealLauncher implements QemuLauncher {
   }
 
   reserve(options: IncomingOptions): DestinationSlot {
-    const { description, mayPostcopy = false } = options;
+    const { description, mayPostcopy = false, onProgress } = options;
     const former = options.former?.reference ?? null;
     const host = this.#host;
     const terms = readDestinationTerms(description.launch);
     // A replacement QEMU reuses its predecessor's memory, so it needs no check for free memory.
     const refusal =
-      former === null ? lacksMemory(description.name, ramParts(terms.args, null)) : null;
+      former === null ? lacksMemory(description.name, ramParts(terms.args, null), host) : null;
     if (refusal !== null) throw refusal;
     const runDirectory = makeRunDirectory(host.dataDir);
     try {
-      return new RealSlot({ host, description, terms, runDirectory, former, mayPostcopy });
+      return new RealSlot({
+        host,
+        description,
+        terms,
+        runDirectory,
+        former,
+        mayPostcopy,
+        onProgress,
+      });
     } catch (error) {
       removeRunDirectory(runDirectory);
       throw error;

@@ -2,6 +2,7 @@
  * The resources reserved for one incoming VM on a real host: a run directory, and RAM in anonymous
  * files. They outlast a destination QEMU that crashes and is replaced.
  */
+
 import { join } from 'node:path';
 import type {
   GuestDescription,
@@ -13,6 +14,7 @@ import type { DestinationSlot, KeptDisksOffer, LaunchedQemu } from '../../../por
 import type { Remarks } from '../../../ports/remarks.ts';
 import type { StorageOffer } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { assert } from '../../../util/assert.ts';
@@ -26,7 +28,7 @@ import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { removeRunDirectory } from '../../vmm/run-directory.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
-import { checkLeftAlone, mayFillEarly } from '../direct/early-ram.ts';
+import { checkLeftAlone, leavesZeros, mayFillEarly } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { keptFiles } from '../disks/kept-files.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
@@ -43,6 +45,7 @@ export interface SlotParts {
   readonly former: GuestReference | null;
   readonly mayPostcopy: boolean;
   readonly isTrial?: boolean;
+  readonly onProgress?: OnProgress | undefined;
 }
 
 export class RealSlot implements DestinationSlot {
@@ -125,14 +128,19 @@ export class RealSlot implements DestinationSlot {
   }
 
   killAll(done: Completion<void>): void {
-    complete(async () => void (await killAll(this.#parts.runDirectory)), done);
+    complete(
+      async () => void (await killAll(this.#parts.runDirectory, this.#parts.onProgress)),
+      done,
+    );
   }
 
   mapRam(): DestinationRam {
+    const isNew = this.keepsRam && !this.hasFormerRam && !this.#isMapped;
     this.#isMapped = true;
     return {
       ...destinationRam(this.#current?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
+      isUnwritten: isNew && leavesZeros(this.#parts.terms),
     };
   }
 
