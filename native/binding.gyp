@@ -70,6 +70,7 @@
         'engine/transfer/direct_transfer.cc',
         'engine/encode_pool.cc',
         'engine/engine.cc',
+        'engine/engine_lock.cc',
         'engine/frame.cc',
         'engine/io_loop.cc',
         'engine/link.cc',

@@ -107,6 +107,8 @@ export interface DwcpNode extends AsyncDisposable {
   expiries(): readonly Expiry[];
   /** The content cache's counters. Null without a cache. */
   contentCache(): ContentCacheCounters | null;
+  /** The total time under the data plane's one lock. More cores do not speed up that work. */
+  engineLockMs?(): number;
   /**
    * The owner of every VM in the cluster, according to the log entries that this host has applied.
    */

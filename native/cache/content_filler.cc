@@ -1,5 +1,6 @@
 #include "cache/content_filler.h"
 
+#include <pthread.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -61,6 +62,7 @@ void ContentFiller::Stop() {
 }
 
 void ContentFiller::Run() {
+  pthread_setname_np(pthread_self(), "dwcp-cache");
   // Linux applies the priority to this thread alone.
   setpriority(PRIO_PROCESS, static_cast<id_t>(gettid()), kNiceness);
   std::unique_lock<std::mutex> lock(mutex_);

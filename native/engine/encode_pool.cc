@@ -1,5 +1,7 @@
 #include "engine/encode_pool.h"
 
+#include <pthread.h>
+
 #include "engine/engine.h"
 
 namespace dwcp {
@@ -11,7 +13,7 @@ void EncodePool::Start() {
 
 void EncodePool::Stop() {
   {
-    std::lock_guard<std::mutex> lock(*mutex_);
+    std::lock_guard<EngineLock> lock(*mutex_);
     stopping_ = true;
     work_.notify_all();
   }
@@ -20,8 +22,9 @@ void EncodePool::Stop() {
 }
 
 void EncodePool::Run() {
+  pthread_setname_np(pthread_self(), "dwcp-encode");
   PageEncoder encoder;
-  std::unique_lock<std::mutex> lock(*mutex_);
+  std::unique_lock<EngineLock> lock(*mutex_);
   while (!stopping_) {
     if (engine_->wanted()) {
       // Let a waiting JavaScript call take the lock first, as the I/O threads do.

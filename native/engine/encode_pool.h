@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "codec/page_encoder.h"
+#include "engine/engine_lock.h"
 
 namespace dwcp {
 
@@ -17,7 +18,7 @@ class Engine;
 
 class EncodePool {
  public:
-  EncodePool(Engine* engine, std::mutex* mutex, size_t threads)
+  EncodePool(Engine* engine, EngineLock* mutex, size_t threads)
       : engine_(engine), mutex_(mutex), threads_wanted_(threads) {}
   ~EncodePool() { Stop(); }
   EncodePool(const EncodePool&) = delete;
@@ -38,11 +39,11 @@ class EncodePool {
   void Run();
 
   Engine* engine_;
-  std::mutex* mutex_;
+  EngineLock* mutex_;
   size_t threads_wanted_;
   size_t idle_ = 0;
   bool stopping_ = false;
-  std::condition_variable work_;
+  std::condition_variable_any work_;
   std::vector<std::thread> threads_;
 };
 

@@ -97,7 +97,7 @@ void Engine::Stop() {
   Wake();
   for (auto& loop : loops_) loop->Join();
   encoders_.Stop();
-  std::lock_guard<std::mutex> lock(mutex_);
+  std::lock_guard<EngineLock> lock(mutex_);
   stopped_ = true;
   for (auto& entry : links_) entry.second->Fail("ERR_DWCP_CLOSED", "the transport was closed");
   while (!streams_.empty()) streams_.begin()->second->Close("", "");
@@ -279,7 +279,7 @@ Sender* Engine::NextToEncode() {
 
 void Engine::AwaitEncoders(const std::vector<Sender*>& senders) {
   for (Sender* sender : senders) sender->Retire();
-  std::unique_lock<std::mutex> lock(mutex_, std::adopt_lock);
+  std::unique_lock<EngineLock> lock(mutex_, std::adopt_lock);
   waiting_++;
   all_inside_.wait(lock, [this, &senders] {
     return outside_ == 0 && std::none_of(senders.begin(), senders.end(),

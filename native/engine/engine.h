@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "engine/encode_pool.h"
+#include "engine/engine_lock.h"
 #include "engine/io_loop.h"
 #include "engine/link.h"
 #include "engine/stream/stream.h"
@@ -61,7 +62,7 @@ class Engine {
 
    protected:
     Engine* engine_;
-    std::unique_lock<std::mutex> lock_;
+    std::unique_lock<EngineLock> lock_;
   };
 
   // Locks the engine for a call that changes it, and afterwards wakes the I/O threads to recompute
@@ -145,7 +146,8 @@ class Engine {
   void Register(Sender* sender, int link_id);
   void Register(Receiver* receiver, int link_id);
 
-  // Callers of Stop and TakeEvents must not hold the engine's lock.
+  // Callers of these methods must not hold the engine's lock.
+  uint64_t lock_held_ns() const { return mutex_.held_ns(); }
   void Stop();
   std::vector<Event> TakeEvents();
 
@@ -187,12 +189,12 @@ class Engine {
   void AwaitEncoders(const std::vector<Sender*>& senders);
 
   Notify notify_;
-  std::mutex mutex_;
+  EngineLock mutex_;
   std::atomic<int> waiting_{0};
   std::atomic<bool> stopping_{false};
   std::atomic<bool> stopped_{false};  // the threads are gone and so are the descriptors
   int outside_ = 0;
-  std::condition_variable all_inside_;  // signalled when unlocked work has ended
+  std::condition_variable_any all_inside_;  // signalled when unlocked work has ended
   int next_id_ = 1;
   int next_handle_ = 1;
   std::vector<std::unique_ptr<Pollable>> listeners_;

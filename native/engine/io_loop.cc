@@ -1,6 +1,7 @@
 #include "engine/io_loop.h"
 
 #include <errno.h>
+#include <pthread.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -57,6 +58,7 @@ void IoLoop::Wake() {
 }
 
 void IoLoop::Run() {
+  pthread_setname_np(pthread_self(), "dwcp-io");
   std::vector<epoll_event> events(128);
   int timeout_ms = -1;
   uint64_t stirred_us = 0;

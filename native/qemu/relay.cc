@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <linux/sockios.h>
+#include <pthread.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -104,6 +105,7 @@ short Relay::EventsOf(const std::vector<pollfd>& ready, int fd) {
 }
 
 void Relay::Run() {
+  pthread_setname_np(pthread_self(), "dwcp-qemu-relay");
   std::vector<pollfd> fds;
   while (!stopping_) {
     fds.clear();

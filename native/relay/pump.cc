@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
 
@@ -90,6 +91,7 @@ PumpCounters Pump::counters() {
 }
 
 void Pump::Run() {
+  pthread_setname_np(pthread_self(), "dwcp-pump");
   try {
     while (!transcoder_.done()) {
       if (!Turn()) return;

@@ -42,6 +42,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addExpirySeries(registry, node);
   addPlacementSeries(registry, node.placement);
   addCacheSeries(registry, node);
+  addEngineSeries(registry, node);
   addRunningSeries(registry, node);
   addFlagSeries(registry, node);
   addTotals(registry);
@@ -252,6 +253,18 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
     'Pages that could not be written to the cache.',
     (cache) => cache.writeErrors,
   );
+}
+
+function addEngineSeries(registry: Registry, node: DwcpNode): void {
+  const seconds: Counter = new Counter({
+    name: 'dwcp_engine_lock_seconds_total',
+    help: "Time under the data plane's one lock. At a rate near 1, more threads do not help.",
+    registers: [registry],
+    collect: () => {
+      seconds.reset();
+      seconds.inc((node.engineLockMs?.() ?? 0) / 1000);
+    },
+  });
 }
 
 function addFlagSeries(registry: Registry, node: DwcpNode): void {

@@ -174,6 +174,7 @@ export interface NativeEngine {
   writePipe(transfer: number, pieces: readonly Uint8Array[]): number;
   readPipe(transfer: number, into: Uint8Array): number;
   closeTransfer(transfer: number): void;
+  lockHeldMs(): number;
   close(): void;
 }
 

@@ -55,6 +55,8 @@ export interface BulkTransport {
    * cache.
    */
   contentCache(): ContentCacheCounters | null;
+  /** The total time for which the native engine's lock has been held. */
+  lockHeldMs?(): number;
   /** Stops the native threads, closes all sockets and frees the transfer buffers. Idempotent. */
   close(): void;
 }

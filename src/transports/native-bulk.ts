@@ -149,6 +149,10 @@ class NativeBulkTransport implements BulkTransport {
     return this.#cache?.counters() ?? null;
   }
 
+  lockHeldMs(): number {
+    return this.#engine.lockHeldMs();
+  }
+
   /** A listener's exception is rethrown later, so that the other listeners still get their events. */
   #dealSafely(event: EngineEvent): void {
     try {

@@ -183,6 +183,10 @@ export class FakeNode implements DwcpNode {
     return [{ credential: 'crl', untilMs: 2e12 }];
   }
 
+  engineLockMs(): number {
+    return 1500;
+  }
+
   contentCache(): ContentCacheCounters | null {
     return this.cache;
   }

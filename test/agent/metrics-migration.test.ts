@@ -50,6 +50,7 @@ const ELSEWHERE =
  */
 const NOT_SHOWN = [
   ...['dwcp_guest_operations', 'dwcp_link_encryption', 'dwcp_link_mode_pinned'],
+  'dwcp_engine_lock_seconds_total',
   ...['dwcp_link_max_bandwidth_bytes_per_second', 'dwcp_link_changes_total', 'dwcp_group_upgraded'],
   ...[
     'dwcp_link_mode_changes_total',

@@ -75,6 +75,7 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_content_cache_corrupt_pages', 2],
   ['dwcp_content_cache_evicted_pages', 9],
   ['dwcp_content_cache_write_errors', 8],
+  ['dwcp_engine_lock_seconds_total', 1.5],
   ['dwcp_migrations_running{side="source"}', 1],
   ['dwcp_migrations_running{side="destination"}', 0],
   ['dwcp_migration_round{migration="m1",guest="vm1"}', 2],

@@ -131,6 +131,7 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::DigestTable>("digestTable"),
                       InstanceMethod<&EngineWrap::TakeLanded>("takeLanded"),
                       InstanceMethod<&EngineWrap::CloseTransfer>("closeTransfer"),
+                      InstanceMethod<&EngineWrap::LockHeldMs>("lockHeldMs"),
                       InstanceMethod<&EngineWrap::Close>("close")});
 }
 
@@ -162,6 +163,10 @@ void EngineWrap::Stop() {
 }
 
 void EngineWrap::Close(const Napi::CallbackInfo&) { Stop(); }
+
+Napi::Value EngineWrap::LockHeldMs(const Napi::CallbackInfo& info) {
+  return Napi::Number::New(info.Env(), static_cast<double>(engine_->lock_held_ns()) / 1e6);
+}
 
 Napi::Value EngineWrap::Listen(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());

@@ -57,6 +57,7 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value DigestTable(const Napi::CallbackInfo& info);
   Napi::Value TakeLanded(const Napi::CallbackInfo& info);
   void CloseTransfer(const Napi::CallbackInfo& info);
+  Napi::Value LockHeldMs(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
   void Stop();
 

@@ -246,6 +246,10 @@ export class RunningNode implements DwcpNode {
     return this.#parts.bulk.contentCache();
   }
 
+  engineLockMs(): number {
+    return this.#parts.bulk.lockHeldMs?.() ?? 0;
+  }
+
   owners(): readonly VmOwner[] {
     return this.#node.ownership.list().map(vmOwner);
   }
