@@ -81,6 +81,7 @@ link:
   encryption: on
   cipher: aes-128-gcm
   streams: auto
+  threads: auto
   chunkBytes: auto
   windowBytes: 32MiB
   congestionControl: auto

@@ -12,6 +12,8 @@ class BusyBytes {
   static constexpr uint64_t kFirst = 6 << 20;
   static constexpr uint64_t kMin = kFirst / 4;
   static constexpr uint64_t kMax = kFirst * 2;
+  // Below 1 GB/s the bottleneck is the network or the guest, not the CPU cache.
+  static constexpr double kFastRate = 1000;
 
   uint64_t bytes() const { return tick_ < kUsualTicks ? usual_ : Tried(); }
 
@@ -35,8 +37,6 @@ class BusyBytes {
   }
 
  private:
-  // Below 1 GB/s the bottleneck is the network or the guest, not the CPU cache.
-  static constexpr double kFastRate = 1000;
   static constexpr int kUsualTicks = 14;
   static constexpr double kGain = 1.05;
   // A new amount in flight is adopted only if it was faster twice in a row: once may be noise.

@@ -17,8 +17,13 @@ class StagingTarget {
   void SetChunkBytes(uint64_t chunk_bytes) { chunk_bytes_ = chunk_bytes; }
 
   uint64_t bytes() const {
-    return std::max(busy_.bytes(), kBusyChunks * chunk_bytes_) + path_bytes_;
+    // The sizes suit two threads at each end. More threads need more only if the link is fast.
+    const uint64_t threads =
+        peak_rate_ < BusyBytes::kFastRate ? 2 : std::max<uint64_t>(2, threads_);
+    return std::max(busy_.bytes(), kBusyChunks * chunk_bytes_) * threads / 2 + path_bytes_;
   }
+  // How many I/O threads serve the link's streams.
+  void SetThreads(uint64_t threads) { threads_ = threads; }
   // `acked_bytes` is the link's running total. `rtt_us` is the kernel's minimum RTT, which excludes
   // queueing delay.
   void Measure(uint64_t now_us, uint64_t acked_bytes, uint64_t rtt_us) {
@@ -42,6 +47,7 @@ class StagingTarget {
 
   BusyBytes busy_;
   uint64_t chunk_bytes_;
+  uint64_t threads_ = 1;
   uint64_t path_bytes_ = 0;
   uint64_t last_us_ = 0;
   uint64_t last_acked_bytes_ = 0;

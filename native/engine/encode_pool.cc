@@ -8,7 +8,16 @@ namespace dwcp {
 
 void EncodePool::Start() {
   if (stopping_ || !threads_.empty()) return;
-  for (size_t i = 0; i < threads_wanted_; i++) threads_.emplace_back([this] { Run(); });
+  threads_.emplace_back([this] { Run(); });
+}
+
+void EncodePool::Grow() {
+  if (idle_ > 0 || threads_.size() == threads_wanted_) return;
+  try {
+    threads_.emplace_back([this] { Run(); });
+  } catch (const std::system_error&) {
+    threads_wanted_ = threads_.size();
+  }
 }
 
 void EncodePool::Stop() {
@@ -35,6 +44,7 @@ void EncodePool::Run() {
     }
     if (Sender* sender = engine_->NextToEncode()) {
       Kick();
+      Grow();
       sender->EncodeAhead(&encoder);
       continue;
     }

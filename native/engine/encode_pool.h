@@ -25,8 +25,8 @@ class EncodePool {
   EncodePool& operator=(const EncodePool&) = delete;
 
   size_t size() const { return threads_wanted_; }
-  // Starts the threads on first use, so that an engine that never compresses has none. Idempotent.
-  // The caller holds the engine's lock.
+  // Starts the first thread, so that an engine that never compresses has none. The others start
+  // when there is work for them. Idempotent. The caller holds the engine's lock.
   void Start();
   // Wakes an idle worker to look for work. The caller holds the engine's lock.
   void Kick() {
@@ -37,6 +37,7 @@ class EncodePool {
 
  private:
   void Run();
+  void Grow();
 
   Engine* engine_;
   EngineLock* mutex_;

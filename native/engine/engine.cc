@@ -11,6 +11,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <string_view>
 
 namespace dwcp {
 namespace {
@@ -46,6 +47,8 @@ std::string AddressText(const sockaddr_storage& address) {
   return std::string(text) + ":" + std::to_string(ntohs(v4.sin_port));
 }
 
+std::string_view HostOf(std::string_view address) { return address.substr(0, address.rfind(':')); }
+
 class Listener final : public Pollable {
  public:
   Listener(Engine* engine, int fd) : Pollable(engine, engine->first_loop()) { Open(fd, EPOLLIN); }
@@ -80,22 +83,32 @@ uint64_t Engine::NowUs() {
 }
 
 Engine::Engine(Notify notify, size_t io_threads, size_t encode_threads)
-    : notify_(std::move(notify)), encoders_(this, &mutex_, encode_threads) {
-  for (size_t i = 0; i < io_threads; i++) loops_.push_back(std::make_unique<IoLoop>(this));
-  for (auto& loop : loops_) loop->Start();
+    : notify_(std::move(notify)), loops_(io_threads), encoders_(this, &mutex_, encode_threads) {
+  StartLoop();
+}
+
+void Engine::StartLoop() {
+  auto loop = std::make_unique<IoLoop>(this);
+  loop->Start();
+  loops_[loop_count_] = std::move(loop);
+  loop_count_++;
 }
 
 Engine::~Engine() { Stop(); }
 
 void Engine::Wake() {
   if (stopped_) return;  // the descriptors are closed, and may have been reused
-  for (auto& loop : loops_) loop->Wake();
+  for (size_t i = 0; i < loop_count_; i++) loops_[i]->Wake();
 }
 
 void Engine::Stop() {
-  if (stopping_.exchange(true)) return;
+  {
+    // Under the lock, so that no thread is starting another loop.
+    Turn turn(this);
+    if (stopping_.exchange(true)) return;
+  }
   Wake();
-  for (auto& loop : loops_) loop->Join();
+  for (size_t i = 0; i < loop_count_; i++) loops_[i]->Join();
   encoders_.Stop();
   std::lock_guard<EngineLock> lock(mutex_);
   stopped_ = true;
@@ -106,14 +119,28 @@ void Engine::Stop() {
   links_.clear();
   rdma_.reset();
   listeners_.clear();
-  for (auto& loop : loops_) loop->Close();
+  for (size_t i = 0; i < loop_count_; i++) loops_[i]->Close();
 }
 
-IoLoop* Engine::LeastLoadedLoop() {
-  return std::min_element(
-             loops_.begin(), loops_.end(),
-             [](const auto& a, const auto& b) { return a->stream_count < b->stream_count; })
-      ->get();
+// The streams of one peer get different threads as far as possible, because they are busy together.
+IoLoop* Engine::LoopFor(const std::string& remote) {
+  std::unordered_map<const IoLoop*, uint32_t> of_peer;
+  for (const auto& [id, stream] : streams_) {
+    if (HostOf(stream->remote()) == HostOf(remote)) of_peer[stream->loop()]++;
+  }
+  const auto load = [&of_peer](const auto& loop) {
+    return std::pair(of_peer[loop.get()], loop->stream_count);
+  };
+  const auto& least =
+      *std::min_element(loops_.begin(), loops_.begin() + static_cast<ptrdiff_t>(loop_count_),
+                        [&load](const auto& a, const auto& b) { return load(a) < load(b); });
+  if (least->stream_count == 0 || loop_count_ == loops_.size() || stopping_) return least.get();
+  try {
+    StartLoop();
+  } catch (const std::system_error&) {
+    return least.get();  // out of threads or descriptors, which only costs speed
+  }
+  return loops_[loop_count_ - 1].get();
 }
 
 bool Engine::HasTransfers() const {
@@ -203,7 +230,7 @@ void Engine::Accepted(int fd, const std::string& remote) {
         "too many unauthenticated bulk connections; dropped the oldest, from " + oldest->remote());
   }
   const int id = next_id_++;
-  streams_.emplace(id, std::make_unique<Stream>(this, LeastLoadedLoop(), id, fd, false, remote,
+  streams_.emplace(id, std::make_unique<Stream>(this, LoopFor(remote), id, fd, false, remote,
                                                 NowUs() + kJoinTimeoutUs));
 }
 
@@ -238,8 +265,9 @@ int Engine::Dial(const std::string& host, int port, const std::string& local,
     return -error_number;
   }
   const int id = next_id_++;
-  streams_.emplace(id, std::make_unique<Stream>(this, LeastLoadedLoop(), id, fd, true,
-                                                AddressText(address), NowUs() + timeout_ms * 1000));
+  const std::string remote = AddressText(address);
+  streams_.emplace(id, std::make_unique<Stream>(this, LoopFor(remote), id, fd, true, remote,
+                                                NowUs() + timeout_ms * 1000));
   return id;
 }
 

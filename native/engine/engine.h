@@ -1,4 +1,4 @@
-// The native engine for bulk data: a few I/O threads drive the sockets with epoll. One lock
+// The native engine for bulk data: I/O threads drive the sockets with epoll. One lock
 // protects all state. An I/O thread releases it (Outside) only to copy, hash, send, receive or
 // write data. A call from JavaScript (Guard) waits until no I/O thread is Outside, so it may safely
 // close anything.
@@ -47,6 +47,7 @@ class Engine {
  public:
   using Notify = std::function<void()>;
   // `notify` is called from any thread when the event queue stops being empty.
+  // The numbers of threads are limits: a thread starts only when it is needed.
   Engine(Notify notify, size_t io_threads, size_t encode_threads);
   ~Engine();
 
@@ -165,6 +166,7 @@ class Engine {
   uint64_t UntilPacedUs(uint64_t now_us, uint64_t wait_us);
   // The loop for listeners and local sockets, which need no load balancing.
   IoLoop* first_loop() { return loops_.front().get(); }
+  size_t io_threads() const { return loop_count_; }
   bool stopping() const { return stopping_; }
   bool uses_rdma() const { return rdma_ != nullptr; }
   void StartEncoders() { encoders_.Start(); }
@@ -182,7 +184,8 @@ class Engine {
 
  private:
   void TellRefusals(uint64_t now_us);
-  IoLoop* LeastLoadedLoop();
+  void StartLoop();
+  IoLoop* LoopFor(const std::string& remote);
   void Wake();
   // Waits until no worker is building a chunk for these senders. Requires a Guard, and releases the
   // lock while it waits.
@@ -211,7 +214,9 @@ class Engine {
   std::map<std::string, Refusals> refusals_;  // by code
   std::mutex event_mutex_;
   std::vector<Event> events_;
+  // Never resized, because Wake reads it without the lock. The first `loop_count_` are running.
   std::vector<std::unique_ptr<IoLoop>> loops_;
+  std::atomic<size_t> loop_count_{0};
   std::unique_ptr<RdmaFabric> rdma_;
   EncodePool encoders_;
 };

@@ -34,7 +34,12 @@ class WakeUp final : public Pollable {
 IoLoop::IoLoop(Engine* engine) : engine_(engine), page_crcs_(kChunkBytesMax / kPageBytes) {
   epoll_fd_ = epoll_create1(EPOLL_CLOEXEC);
   wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-  if (epoll_fd_ < 0 || wake_fd_ < 0) throw std::system_error(errno, std::generic_category());
+  if (epoll_fd_ < 0 || wake_fd_ < 0) {
+    const int error_number = errno;
+    if (epoll_fd_ >= 0) close(epoll_fd_);
+    if (wake_fd_ >= 0) close(wake_fd_);
+    throw std::system_error(error_number, std::generic_category());
+  }
   wake_ = std::make_unique<WakeUp>(engine, this, wake_fd_);
 }
 

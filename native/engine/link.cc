@@ -261,6 +261,7 @@ void Link::Tick(uint64_t now_us) {
   // Sample one stream per tick, round-robin. Sampling up to 512 each time would cost too much.
   Stream* measured = streams_[measured_turn_++ % streams_.size()];
   const Stream::Pace pace = measured->Measure();
+  staging_target_.SetThreads(std::min(streams_.size(), engine_->io_threads()));
   staging_target_.Measure(now_us, acked_bytes_, pace.rtt_min_us);
   stream_share_.Measure(pace.bytes_per_sec);
   measured->SetUnsentLimit(stream_share_.UnsentBytes());

@@ -6,6 +6,7 @@
 
 #include "core/busy_bytes.h"
 #include "core/check.h"
+#include "core/staging_target.h"
 
 namespace {
 
@@ -31,6 +32,14 @@ double ShareAt(uint64_t watched, uint64_t best, double top_rate) {
   return static_cast<double>(hits) / kTicks;
 }
 
+// The bytes in flight after one tick at `rate` bytes per microsecond, on a path without delay.
+uint64_t InFlight(uint64_t threads, uint64_t rate) {
+  dwcp::StagingTarget target(1 << 20);
+  target.SetThreads(threads);
+  target.Measure(20000, rate * 20000, 0);
+  return target.bytes();
+}
+
 }  // namespace
 
 int main() {
@@ -39,5 +48,9 @@ int main() {
     DWCP_CHECK(ShareAt(best, best, 5000) > 0.8, "a fast link finds its best size");
     DWCP_CHECK(ShareAt(BusyBytes::kFirst, best, 100) == 1, "a slow link tries nothing");
   }
+  DWCP_CHECK(InFlight(1, 5000) == BusyBytes::kFirst && InFlight(2, 5000) == BusyBytes::kFirst,
+             "a small host keeps the measured size");
+  DWCP_CHECK(InFlight(16, 5000) >= 32 << 20, "a fast link has two chunks for each thread");
+  DWCP_CHECK(InFlight(16, 100) == BusyBytes::kFirst, "threads add no queue to a slow link");
   std::printf("busy_bytes_property: machines=%d\n", machines);
 }

@@ -38,7 +38,7 @@ using Random = std::mt19937_64;
 
 constexpr uint64_t kRoundMaxUs = 10000000;
 constexpr uint64_t kOvertimeUs = 30000000;
-constexpr size_t kIoThreads = 2, kEncodeThreads = 2;
+constexpr size_t kIoThreads = 4, kEncodeThreads = 3;
 // This many consecutive rounds share part of their page contents, so that the cache gets hits.
 constexpr uint64_t kAlike = 16;
 

@@ -127,6 +127,8 @@ const SECTIONS = {
     'link.transport': '`tcp`, `rdma`, or `auto` for RDMA when both hosts have it.',
     'link.requireTransport': 'With `rdma`, fail instead of falling back to TCP.',
     'link.streams': 'TCP streams per peer. `auto` adds streams while throughput improves.',
+    'link.threads':
+      'The most threads that send and receive memory, for all peers together. As many again may compress it. `auto` is one per core up to 4, and half the cores up to 16.',
     'link.chunkBytes': 'Memory per chunk, a multiple of 4KiB.',
     'link.windowBytes':
       'Unacknowledged bytes per peer. Needs at least bandwidth times round-trip time.',

@@ -136,6 +136,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     linkMode: mode,
     linkModeRules: modeRules,
     streams,
+    threads: config.link.threads,
     chunkBytes,
     windowBytes,
     congestionControl,

@@ -85,6 +85,7 @@ export interface LinkConfig {
   readonly encryption: 'on' | 'off';
   readonly cipher: Cipher;
   readonly streams: number | 'auto';
+  readonly threads: number | 'auto';
   readonly chunkBytes: number | 'auto';
   readonly windowBytes: number;
   readonly congestionControl: CongestionControl | 'auto';
@@ -245,6 +246,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       mode: of(NODE_FORMS.linkMode).default(NODE_DEFAULTS.linkMode),
       modeRules: modeRules.prefault({}),
       streams: of(NODE_FORMS.streams).default(NODE_DEFAULTS.streams),
+      threads: of(NODE_FORMS.threads).default('auto'),
       chunkBytes: of(NODE_FORMS.chunkBytes).default(NODE_DEFAULTS.chunkBytes),
       windowBytes: of(NODE_FORMS.windowBytes).default(NODE_DEFAULTS.windowBytes),
       encryption: of(NODE_FORMS.encryption).default('on'),

@@ -109,6 +109,11 @@ export interface StartNodeOptions {
    * false: fall back to TCP.
    */
   readonly requireTransport?: boolean;
+  /**
+   * The most threads that send and receive memory, 1 to 64, for all links together. As many again
+   * may compress it. `auto`, the default, is one per core up to 4, and half the cores up to 16.
+   */
+  readonly threads?: number | 'auto';
   /** The maximum of unacknowledged bytes per link; default 32 MiB. */
   readonly windowBytes?: number;
   /**

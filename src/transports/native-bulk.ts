@@ -27,19 +27,20 @@ import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts
 import { nativeStorage } from './native-storage.ts';
 
 const JOIN_BYTES_MAX = 256;
-const ENCODE_THREADS_USEFUL = 4;
-const ENCODE_THREADS_MAX = 64;
-const IO_THREADS_MAX = 64;
-/**
- * The default limit on I/O threads. More do not help: memory or the network is then the bottleneck.
- */
-const IO_THREADS_USEFUL = 4;
+const THREADS_MAX = 64;
+const SMALL_HOST_THREADS = 4;
+/** A thread encrypts or stores about 1 GB/s, so these fill 100 Gbit/s. */
+const LARGE_HOST_THREADS = 16;
+
+/** The default limit on I/O threads, and on encoding threads. A large host keeps half its cores for VMs. */
+export function threadsFor(cores: number): number {
+  const half = Math.min(Math.floor(cores / 2), LARGE_HOST_THREADS);
+  return Math.max(half, Math.min(cores, SMALL_HOST_THREADS));
+}
 
 export interface NativeBulkOptions {
-  /** The number of native I/O threads, among which the data connections are divided. */
-  readonly ioThreads?: number;
-  /** The number of threads that compress and encode pages. Default: one per core, at most 4. */
-  readonly encodeThreads?: number;
+  /** The most I/O threads, and the most encoding threads. They start when they are needed. */
+  readonly threads?: number | 'auto' | undefined;
   /** A cache of previously migrated pages, for deduplication. The transport closes it. */
   readonly contentCache?: NativeContentCache | null;
   /** Whether links have `storage`; default true. */
@@ -47,18 +48,13 @@ export interface NativeBulkOptions {
 }
 
 export function createNativeBulkTransport(options: NativeBulkOptions = {}): BulkTransport {
-  const ioThreads = options.ioThreads ?? Math.min(IO_THREADS_USEFUL, availableParallelism());
+  const { threads: asked = 'auto' } = options;
+  const threads = asked === 'auto' ? threadsFor(availableParallelism()) : asked;
   assert(
-    Number.isInteger(ioThreads) && ioThreads >= 1 && ioThreads <= IO_THREADS_MAX,
-    `ioThreads must be 1 to ${IO_THREADS_MAX}, got ${ioThreads}`,
+    Number.isInteger(threads) && threads >= 1 && threads <= THREADS_MAX,
+    `threads must be 1 to ${THREADS_MAX}, got ${threads}`,
   );
-  const encodeThreads =
-    options.encodeThreads ?? Math.min(ENCODE_THREADS_USEFUL, availableParallelism());
-  assert(
-    Number.isInteger(encodeThreads) && encodeThreads >= 1 && encodeThreads <= ENCODE_THREADS_MAX,
-    `encodeThreads must be 1 to ${ENCODE_THREADS_MAX}, got ${encodeThreads}`,
-  );
-  return new NativeBulkTransport(ioThreads, encodeThreads, options);
+  return new NativeBulkTransport(threads, options);
 }
 
 class NativeBulkTransport implements BulkTransport {
@@ -72,13 +68,13 @@ class NativeBulkTransport implements BulkTransport {
   #onRefused: Listener<RefusedConnections> = () => {};
   #closed = false;
 
-  constructor(ioThreads: number, encodeThreads: number, options: NativeBulkOptions) {
+  constructor(threads: number, options: NativeBulkOptions) {
     this.#cache = options.contentCache ?? null;
     this.#hasStorage = options.diskReferences ?? true;
     const onEvents = (events: readonly EngineEvent[]): void => {
       for (const event of events) this.#dealSafely(event);
     };
-    this.#engine = new NativeEngine(onEvents, ioThreads, encodeThreads);
+    this.#engine = new NativeEngine(onEvents, threads, threads);
   }
 
   listen(

@@ -33,6 +33,7 @@ test('a minimal file gets documented defaults', () => {
     mode: 'auto',
     modeRules: MODE_RULES,
     streams: 'auto',
+    threads: 'auto',
     chunkBytes: 'auto',
     windowBytes: 2 ** 25,
     encryption: 'on',
@@ -87,7 +88,7 @@ test('an unknown key is refused with its path and the keys allowed there', () =>
   assert.match(nested.message, /unknown key link\.strems/);
   assert.match(
     nested.hint ?? '',
-    /Allowed at link: mode, modeRules, streams, chunkBytes, windowBytes, encryption, cipher, congestionControl, transport, requireTransport, maxBandwidth/,
+    /Allowed at link: mode, modeRules, streams, threads, chunkBytes, windowBytes, encryption, cipher, congestionControl, transport, requireTransport, maxBandwidth/,
   );
   const inList = refusal(`${MINIMAL}\npeers: [{ id: b, address: "h:1", port: 2 }]\n`);
   assert.match(inList.message, /unknown key peers\.0\.port/);

@@ -117,8 +117,8 @@ export function bulkSuite(arm: BulkArm): void {
   });
 
   test('chunks of a single page over eight streams on one, and on four I/O threads, arrive bit-exact', async () => {
-    for (const ioThreads of [1, 4]) {
-      const pair = await pairUp({ streams: 8, chunkBytes: 4096, ioThreads });
+    for (const threads of [1, 4]) {
+      const pair = await pairUp({ streams: 8, chunkBytes: 4096, threads });
       try {
         const bytes = arm.bytes / 4;
         const moved = await move(pair, bytes);

@@ -185,7 +185,7 @@ test('while the destination stands still, what a lost queue pair carried goes no
     stdio: ['pipe', 'pipe', 'inherit'],
   });
   // One thread serves both streams, so the scheduler cannot leave the first stream without a chunk.
-  const transport = createNativeBulkTransport({ ioThreads: 1 });
+  const transport = createNativeBulkTransport({ threads: 1 });
   try {
     const port = Number(((await once(peer.stdout, 'data')) as [Buffer])[0]);
     const link = transport.openLink({ peer: 'b', windowBytes: 2 ** 24, chunkBytes: 2 ** 18 });

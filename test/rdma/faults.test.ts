@@ -58,7 +58,7 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
   const peer = spawn(process.execPath, [PEER, host, String(sizeBytes)], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
-  const transport = createNativeBulkTransport({ ioThreads: 2 });
+  const transport = createNativeBulkTransport({ threads: 2 });
   try {
     const [said] = (await once(peer.stdout, 'data')) as [Buffer];
     const link = transport.openLink({ peer: 'b', windowBytes: 2 ** 24, chunkBytes: 2 ** 18 });

@@ -8,7 +8,7 @@ import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 
 const [host = '', sizeBytes = '0', way = 'ring'] = process.argv.slice(2);
 const isZeroCopy = way === 'direct';
-const transport = createNativeBulkTransport({ ioThreads: 2 });
+const transport = createNativeBulkTransport({ threads: 2 });
 const link = transport.openLink({ peer: 'a', windowBytes: 2 ** 24, chunkBytes: 2 ** 18 });
 link.setRdma('require', '', isZeroCopy);
 const region = createRegion({ name: 'to', sizeBytes: Number(sizeBytes) });

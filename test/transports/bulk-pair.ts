@@ -49,7 +49,7 @@ export interface PairOptions {
   readonly streams: number;
   readonly windowBytes?: number;
   readonly chunkBytes?: number;
-  readonly ioThreads?: number;
+  readonly threads?: number;
   /** The target's listen address. Defaults to loopback. */
   readonly host?: string;
   readonly rdma?: RdmaPolicy;
@@ -94,9 +94,9 @@ export interface Pair {
 }
 
 export async function pairUp(options: PairOptions): Promise<Pair> {
-  const { windowBytes = 16 * MIB, chunkBytes = 256 * 1024, ioThreads = 2 } = options;
+  const { windowBytes = 16 * MIB, chunkBytes = 256 * 1024, threads = 2 } = options;
   const { keys = null, caches, rdma = 'off' } = options;
-  const { ground = nativeGround(ioThreads, caches) } = options;
+  const { ground = nativeGround(threads, caches) } = options;
   const { listening, dialling } = ground;
   const { host = ground.host } = options;
   const shared = { windowBytes, chunkBytes, isTcpZeroCopy: options.tcpDirect ?? false };
@@ -141,12 +141,12 @@ export async function pairUp(options: PairOptions): Promise<Pair> {
   };
 }
 
-function nativeGround(ioThreads: number, caches: PairOptions['caches']): Ground {
+function nativeGround(threads: number, caches: PairOptions['caches']): Ground {
   const [sourceCache, targetCache] = caches ?? [null, null];
   return {
     ...NATIVE_MEMORY,
-    listening: createNativeBulkTransport({ ioThreads, contentCache: targetCache }),
-    dialling: createNativeBulkTransport({ ioThreads, contentCache: sourceCache }),
+    listening: createNativeBulkTransport({ threads, contentCache: targetCache }),
+    dialling: createNativeBulkTransport({ threads, contentCache: sourceCache }),
     host: '127.0.0.1',
     close: () => {},
   };

@@ -52,6 +52,7 @@ export function realParts(options: StartNodeOptions): NodeParts {
     random: systemRandom(),
     bulk: createNativeBulkTransport({
       contentCache: contentCache === undefined ? null : openContentCache(contentCache),
+      threads: options.threads,
       diskReferences: options.diskReferences,
     }),
     hypervisors: new Map<GuestKind, Hypervisor>([

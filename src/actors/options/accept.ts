@@ -115,6 +115,7 @@ export const NODE_FORMS: Forms<OneValue> = {
   dataDir: path,
   linkMode,
   streams: either(whole({ min: 1, max: 512 }), auto),
+  threads: either(whole({ min: 1, max: 64 }), auto),
   congestionControl: word(['auto', 'cubic', 'reno', 'bbr']),
   chunkBytes: either(
     amount('whole pages of 4KiB from 16KiB to 16MiB, such as 1MiB', {

@@ -1,0 +1,62 @@
+/** The engine's threads: how many a host gets, when they start, and the time under their lock. */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { threadsFor } from '../../src/transports/native-bulk.ts';
+import { until } from '../util/until.ts';
+import { assertEqualMemory, MIB, move, pairUp, someKeys } from './bulk-pair.ts';
+
+/** The nanoseconds that each thread of this name has run. */
+function runTimesOf(name: string): readonly number[] {
+  const read = (task: string, file: string) =>
+    readFileSync(`/proc/self/task/${task}/${file}`, 'utf8');
+  return readdirSync('/proc/self/task').flatMap((task) => {
+    try {
+      return read(task, 'comm') === `${name}\n`
+        ? [Number.parseInt(read(task, 'schedstat'), 10)]
+        : [];
+    } catch {
+      return []; // The thread has ended.
+    }
+  });
+}
+
+/** A thread names itself once it runs. Both ends of a pair are in this process. */
+const hasThreads = (name: string, perEnd: number): Promise<unknown> =>
+  until(() => runTimesOf(name).length === 2 * perEnd, `each end has ${perEnd} of ${name}`);
+
+test('a small host uses all its cores, and a large one half of them, up to 16', () => {
+  assert.deepEqual([1, 2, 4, 8, 12, 32, 128].map(threadsFor), [1, 2, 4, 4, 6, 16, 16]);
+});
+
+test('on 128 cores, I/O threads start with the streams, up to the limit', async (t) => {
+  const pair = await pairUp({ streams: 0, threads: threadsFor(128), keys: someKeys() });
+  t.after(() => pair.close());
+  await hasThreads('dwcp-io', 1);
+  for (let streams = 1; streams <= 20; streams += 1) {
+    await pair.redial();
+    await hasThreads('dwcp-io', Math.min(streams, 16));
+  }
+  assertEqualMemory(await move(pair, 32 * MIB));
+  assert.deepEqual(runTimesOf('dwcp-encode'), []);
+});
+
+test('encoding threads start with the work, up to the limit', async (t) => {
+  const pair = await pairUp({ streams: 2, threads: 3 });
+  t.after(() => pair.close());
+  pair.source.setCodecPolicy({ kind: 'fixed', codec: 'lz4', level: 1 });
+  await until(() => runTimesOf('dwcp-encode').length === 1, 'an idle link has one encoder');
+  assertEqualMemory(await move(pair, 32 * MIB));
+  await until(() => runTimesOf('dwcp-encode').length === 3, 'the transfer started the others');
+});
+
+test('the time under the lock grows with a transfer, and leaves out its encryption and copies', async (t) => {
+  const pair = await pairUp({ streams: 2, keys: someKeys(), chunkBytes: MIB });
+  t.after(() => pair.close());
+  const heldMs = () => (pair.dialling.lockHeldMs?.() ?? 0) + (pair.listening.lockHeldMs?.() ?? 0);
+  const beforeMs = heldMs();
+  await move(pair, 128 * MIB);
+  const lockedMs = heldMs() - beforeMs;
+  const workedMs = runTimesOf('dwcp-io').reduce((sum, ns) => sum + ns / 1e6, 0);
+  assert.ok(lockedMs > 0 && lockedMs < workedMs / 3, `${lockedMs} of ${workedMs} ms`);
+});
