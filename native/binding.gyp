@@ -89,6 +89,7 @@
         'engine/stream/stream_direct.cc',
         'engine/stream/stream_pages.cc',
         'engine/stream/stream_rdma.cc',
+        'engine/stream/stream_windows.cc',
         'engine/transfer/transfer.cc',
         'engine/transfer/wire_probe.cc',
         # memory

@@ -95,7 +95,10 @@ FrameError CheckByType(const FrameHeader& h) {
       return h.plain_bytes() <= kContentPieceBytesMax ? FrameError::kNone : FrameError::kLength;
     case FrameType::kRdmaOffer:
       return h.plain_bytes() == kRdmaOfferBytes ? FrameError::kNone : FrameError::kLength;
+    case FrameType::kWindowAsk:
+      return h.plain_bytes() == sizeof(Window) ? FrameError::kNone : FrameError::kLength;
     case FrameType::kDirectGrant:
+    case FrameType::kWindowGrant:
       return h.plain_bytes() == sizeof(DirectGrant) ? FrameError::kNone : FrameError::kLength;
     case FrameType::kPathAsk:
     case FrameType::kPathGone:
@@ -103,6 +106,7 @@ FrameError CheckByType(const FrameHeader& h) {
     case FrameType::kChunkDirect:
       return (flags & ~kPagesFollow) == 0 ? CheckDirectChunk(h) : FrameError::kType;
     case FrameType::kDirectRefused:
+    case FrameType::kWindowRefused:
     case FrameType::kRdmaFailed:
       return h.plain_bytes() <= kRdmaReasonBytesMax ? FrameError::kNone : FrameError::kLength;
     case FrameType::kRdmaReady:
@@ -185,7 +189,8 @@ FrameError ReadHeader(const uint8_t* in, FrameHeader* h) {
   if (Get<uint32_t>(in, 0) != kFrameMagic) return FrameError::kMagic;
   if (in[4] != kFrameVersion) return FrameError::kVersion;
   if (Get<uint16_t>(in, kCheckOffset) != HeaderCheck(in)) return FrameError::kCheck;
-  if (in[5] < 1 || in[5] > static_cast<uint8_t>(FrameType::kChunkDirect)) return FrameError::kType;
+  if (in[5] < 1 || in[5] > static_cast<uint8_t>(FrameType::kWindowRefused))
+    return FrameError::kType;
   *h = FrameHeader{};
   h->type = static_cast<FrameType>(in[5]);
   h->body_bytes = Get<uint32_t>(in, 8);

@@ -52,13 +52,17 @@ enum class FrameType : uint8_t {
   kRdmaReady = 12,   // from the dialler: the queue pair is up; the last frame on the socket
   kRdmaFailed = 13,  // from either side, with a reason: stay on TCP
   // Zero-copy writes:
-  kDirectGrant = 14,    // from the receiver: this stream may write into this memory
-  kDirectRefused = 15,  // from the receiver: the grant is denied (with a reason) or revoked
+  kDirectGrant = 14,    // from the receiver: this stream may send zero-copy chunks
+  kDirectRefused = 15,  // from the receiver: the grant is revoked
   kPathAsk = 16,        // from the sender: destroy the queue pair with this token, and confirm
   kPathGone = 17,       // from the receiver: that queue pair is destroyed and writes no more
   // Announces pages that were just written by RDMA, or that follow it over TCP (kPagesFollow). Its
   // payload is their digests.
   kChunkDirect = 18,
+  // The window of chunk `seq`: the memory that the receiver registers for its RDMA writes.
+  kWindowAsk = 19,      // from the sender: register these pages
+  kWindowGrant = 20,    // from the receiver: their address and key
+  kWindowRefused = 21,  // from the receiver, with a reason: send the chunk as a copy
 };
 
 constexpr uint32_t kEndOfBytes = 1;
@@ -88,8 +92,8 @@ enum class EntryKind : uint8_t {
   kZero = 8,   // nothing
 };
 
-// A registered memory range (address, length, rkey) that the peer may write to with RDMA. Over
-// TCP only the length is given.
+// A registered memory range (address, length, rkey) that the peer may write to with RDMA. In
+// kDirectGrant only the length is given, which is that of the whole region.
 struct DirectGrant {
   uint64_t address = 0;
   uint64_t bytes = 0;
@@ -97,6 +101,13 @@ struct DirectGrant {
   uint32_t zero = 0;
 };
 static_assert(sizeof(DirectGrant) == 24, "this struct is the wire format");
+
+// Consecutive pages of a region.
+struct Window {
+  uint32_t first_page = 0;
+  uint32_t page_count = 0;
+};
+static_assert(sizeof(Window) == 8, "this struct is the wire format");
 
 struct FrameHeader {
   FrameType type;

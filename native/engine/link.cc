@@ -22,6 +22,9 @@ void Link::Attach(Stream* stream) {
 
 void Link::StreamGone(Stream* stream) {
   streams_.erase(std::remove(streams_.begin(), streams_.end(), stream), streams_.end());
+  for (auto& receiver : receivers_) {
+    if (receiver) receiver->CloseWindows(stream->id());
+  }
   uint32_t lost = 0;
   bool is_held = false;
   for (auto& sender : senders_) {

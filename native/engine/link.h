@@ -160,6 +160,9 @@ class Link {
     counters_.wire_bytes_sent += bytes;
     bucket_.Take(bytes);
   }
+  // Zero-copy RDMA pages count against the limit when their chunk asks for its window, because
+  // further chunks are pulled before the pages are written.
+  void Charge(uint64_t bytes) { bucket_.Take(bytes); }
   // Adds an acknowledged chunk's bytes to the totals of the link and of the stream that last sent
   // it.
   void Acked(const Buffer& buffer);

@@ -113,6 +113,9 @@ const pages = (runs: Parameters<typeof pageChunk>[1], over = {}): Buffer =>
 
 /** Bad input from a misbehaving peer, after the join. */
 const FROM_PEERS: ReadonlyMap<string, readonly [Uint8Array, RegExp]> = new Map([
+  ['an RDMA window on TCP', [frame({ ...good, type: 19 }, Buffer.alloc(8)), /PROTOCOL: .*window/]],
+  ['a window of no size', [frame({ ...good, type: 19 }), /PROTOCOL: .*length/]],
+  ['an unasked window', [frame({ ...good, type: 20 }, Buffer.alloc(24)), /PROTOCOL: .*window/]],
   ['a page outside of the region', [pages([{ firstPage: PAGES, count: 1 }]), /PROTOCOL: .*map/]],
   ['a run that ends outside', [pages([{ firstPage: PAGES - 1, count: 2 }]), /PROTOCOL: .*map/]],
   ['a run that wraps around', [pages([{ firstPage: 2 ** 32 - 1, count: 2 }]), /PROTOCOL: .*map/]],

@@ -13,3 +13,8 @@ export const NO_RDMA: string | false =
 
 /** Generous, because the lab's guest is emulated and this machine may be busy. */
 export const TIMEOUT_MS = 60_000;
+
+/** The start of a command that may pin only so much, even as root. */
+export function withMemlock(limitBytes: number): readonly string[] {
+  return ['prlimit', `--memlock=${limitBytes}`, 'setpriv', '--bounding-set=-ipc_lock'];
+}

@@ -57,11 +57,11 @@ export class DirectTransfer {
     );
   }
 
-  /** Sends everything, or the first pages. */
-  send(pages: number = this.from.sizeBytes / PAGE_BYTES): Promise<PageSendCounters> {
+  /** Sends everything, or these pages. */
+  send(pages?: readonly number[]): Promise<PageSendCounters> {
     const set = createPageSet(this.from.sizeBytes / PAGE_BYTES);
-    if (pages * PAGE_BYTES === this.from.sizeBytes) set.addAll();
-    else for (let page = 0; page < pages; page += 1) set.add(page);
+    if (pages === undefined) set.addAll();
+    else for (const page of pages) set.add(page);
     return new Promise((resolve, reject) => {
       this.#acked = resolve;
       this.#failed = reject;
@@ -69,7 +69,8 @@ export class DirectTransfer {
     });
   }
 
-  assertEqual(pages: number = this.from.sizeBytes / PAGE_BYTES): void {
+  assertEqual(): void {
+    const pages = this.from.sizeBytes / PAGE_BYTES;
     const source = Buffer.from(digestPages(this.from, 0, pages));
     assert.ok(source.equals(digestPages(this.to, 0, pages)), 'memory differs');
     const keyed = Buffer.from(digestPages(this.from, 0, pages, null, DIGEST_KEY));
@@ -88,10 +89,7 @@ export async function granted(pair: Pair): Promise<void> {
   await until(() => pair.source.counters().rdma.directStreams === length);
 }
 
-/**
- * Waits for the queue pairs, which are set up after their streams have joined. A sender that opens
- * earlier pins no memory.
- */
+/** Waits for the queue pairs, which are set up after their streams have joined. */
 export async function upgraded({ source, target }: Pair, streams: number): Promise<void> {
   await until(() => [source, target].every((end) => end.counters().rdma.streams === streams));
 }

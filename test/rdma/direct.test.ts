@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
+import { fstatSync, readFileSync, writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -11,7 +12,7 @@ import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import { dialJoined, MIB, someKeys } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
-import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
+import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS, withMemlock } from './device.ts';
 import { DirectTransfer, directPair, granted } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
 
@@ -19,6 +20,13 @@ const host = RDMA_ADDRESS ?? '';
 const PEER = fileURLToPath(new URL('./peer-end.js', import.meta.url));
 const PAGE_BYTES = 4096;
 const timeout = 120_000;
+
+const range = (first: number, count: number): number[] =>
+  Array.from({ length: count }, (_, index) => first + index);
+
+function pinnedBytes(): number {
+  return Number(/^VmPin:\s+(\d+) kB/m.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]) * 1024;
+}
 
 test('random and zero pages go from region to region bit-exact, and nobody copies a byte', {
   timeout,
@@ -66,26 +74,93 @@ test('what is sealed goes through the ring', { timeout, skip: NO_RDMA }, async (
   }
 });
 
-test('what may not be pinned goes through the ring, and both sides say why', {
+test('a region larger than what a process may pin goes zero-copy, and its holes stay holes', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
   const pair = await directPair();
   try {
-    // Larger than the most that a process pins for its devices. Most of the region is never
-    // touched.
     const transfer = DirectTransfer.open(pair, 2304 * MIB, false);
-    await transfer.send(64);
-    transfer.assertEqual(64);
-    await until(() => pair.source.counters().rdma.directFallback.includes('peer'));
-    assert.match(pair.source.counters().rdma.directFallback, /pinned.*; the peer says: .*pinned/);
-    for (const { rdma } of [pair.source.counters(), pair.target.counters()]) {
-      assert.match(rdma.directFallback, /would be pinned/);
-      assert.equal(rdma.directStreams + rdma.directChunks, 0);
+    await granted(pair);
+    // A chunk has up to 64 pages, so the first gap would be in the middle of one.
+    const lastRun = transfer.from.sizeBytes / PAGE_BYTES - 320;
+    const runs = [range(0, 96), range(150, 96), range(lastRun, 320)].flat();
+    const scattered = range(0, 50).map((index) => 10_000 + 2 * index);
+    const [zeros, amidZeros] = [range(20_000, 64), [20_000, 20_063]];
+    const data = [...runs, ...scattered, ...amidZeros];
+    for (const page of data) writeSync(transfer.from.fd, `page ${page}`, page * PAGE_BYTES);
+    for (const pages of [runs, scattered, zeros]) await transfer.send(pages);
+    const { directLandedBytes, directFallback } = pair.target.counters().rdma;
+    assert.equal(directLandedBytes, runs.length * PAGE_BYTES);
+    assert.equal(directFallback + pair.source.counters().rdma.directFallback, '');
+    for (const { fd } of [transfer.from, transfer.to]) {
+      const allocatedPages = (fstatSync(fd).blocks * 512) / PAGE_BYTES;
+      assert.ok(allocatedPages <= data.length + zeros.length, `${allocatedPages} pages`);
+    }
+    for (const page of data) {
+      assert.deepEqual(digestPages(transfer.to, page, 1), digestPages(transfer.from, page, 1));
     }
     transfer.close();
   } finally {
     pair.close();
+  }
+});
+
+test('nothing of the memory stays pinned once its chunks have arrived', {
+  timeout,
+  skip: NO_RDMA,
+}, async () => {
+  const pair = await directPair({ windowBytes: MIB });
+  try {
+    const transfer = DirectTransfer.open(pair, 16 * MIB);
+    await granted(pair);
+    const before = pinnedBytes();
+    await transfer.send();
+    assert.equal(pair.target.counters().rdma.directLandedBytes, 12 * MIB);
+    // The buffers of the chunks' frames stay registered.
+    assert.ok(pinnedBytes() - before < 4 * MIB, `${pinnedBytes() - before} more bytes are pinned`);
+    transfer.close();
+  } finally {
+    pair.close();
+  }
+});
+
+test('what the destination may not pin goes through the ring, and the source says why', {
+  timeout,
+  skip: NO_RDMA,
+}, async () => {
+  const sizeBytes = 16 * MIB;
+  // Enough for one ring of 4 MiB and its queues, but not for a window of 4 MiB.
+  const limited = [...withMemlock(6 * MIB), process.execPath, PEER, host, `${sizeBytes}`, 'direct'];
+  const peer = spawn(limited[0] ?? '', limited.slice(1), { stdio: ['pipe', 'pipe', 'inherit'] });
+  const transport = createNativeBulkTransport();
+  try {
+    const port = Number(((await once(peer.stdout, 'data')) as [Buffer])[0]);
+    const link = transport.openLink({ peer: 'b', windowBytes: 2 ** 24, chunkBytes: 4 * MIB });
+    link.setRdma('require', '', true);
+    await dialJoined(transport, link, port, host);
+    await until(() => link.counters().rdma.directStreams === 1);
+    const region = createRegion({ name: 'from', sizeBytes });
+    fillRegion(region, 1, 0);
+    const pages = createPageSet(sizeBytes / PAGE_BYTES);
+    pages.addAll();
+    await new Promise((resolve, reject) => {
+      link
+        .sendPages({ transferId: 42, epoch: 1, isZeroCopy: true, region }, (event) =>
+          event.type === 'failed' ? reject(event.error) : resolve(event),
+        )
+        .send(pages);
+    });
+    const { rdma, chunksReinjected } = link.counters();
+    assert.match(rdma.directFallback, /^the peer says: cannot register 4096 KiB.*RLIMIT_MEMLOCK/);
+    assert.deepEqual([rdma.directBytes, rdma.streams, chunksReinjected], [0, 1, 0]);
+    peer.stdin.write('?');
+    const said = String(((await once(peer.stdout, 'data')) as [Buffer])[0]).trim();
+    const digests = digestPages(region, 0, sizeBytes / PAGE_BYTES);
+    assert.equal(said, createHash('sha256').update(digests).digest('hex'));
+  } finally {
+    peer.kill('SIGKILL');
+    transport.close();
   }
 });
 

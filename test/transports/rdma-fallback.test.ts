@@ -58,13 +58,16 @@ const WITHOUT = { features: [] } as unknown as LinkAgreement;
 
 test('auto takes RDMA where both have it, and says nothing where one has not', () => {
   const plan = rdmaPlan({}, () => null);
-  assert.deepEqual(rdmaFeatures(plan), ['rdma', 'rdma-direct']);
+  assert.deepEqual(rdmaFeatures(plan), ['rdma', 'rdma-windows']);
   assert.deepEqual(rdmaRequired(plan), []);
   const off = { wish: 'off', why: '', isZeroCopy: false };
   const ring = { wish: 'prefer', why: '', isZeroCopy: false };
   assert.deepEqual(agreedRdma(plan, 'b', AGREEMENT), ring);
-  const direct = { features: ['rdma', 'rdma-direct'] } as unknown as LinkAgreement;
+  const direct = { features: ['rdma', 'rdma-windows'] } as unknown as LinkAgreement;
   assert.deepEqual(agreedRdma(plan, 'b', direct), { ...ring, isZeroCopy: true });
+  // An earlier release would expect the whole region to be registered.
+  const earlier = { features: ['rdma', 'rdma-direct'] } as unknown as LinkAgreement;
+  assert.deepEqual(agreedRdma(plan, 'b', earlier), ring);
   assert.deepEqual(agreedRdma(plan, 'b', WITHOUT), off);
   const bare = rdmaPlan({}, () => 'no device');
   assert.deepEqual(rdmaFeatures(bare), []);

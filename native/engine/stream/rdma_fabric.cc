@@ -60,20 +60,18 @@ class Ears final : public Pollable {
 
 class RegisteredPin final : public RegionPin {
  public:
-  RegisteredPin(std::shared_ptr<Region> region, std::shared_ptr<MemoryRegion> registered)
-      : RegionPin(std::move(region)),
+  RegisteredPin(std::shared_ptr<Region> region, Window window,
+                std::shared_ptr<MemoryRegion> registered)
+      : RegionPin(std::move(region), window),
         registered_(std::move(registered)),
-        domain_(registered_->domain()),
         local_key_(registered_->local_key()),
         remote_key_(registered_->remote_key()) {}
-  const void* domain() const override { return domain_; }
   uint32_t local_key() const override { return local_key_; }
   uint32_t remote_key() const override { return remote_key_; }
   bool Revoke() override { return registered_->Revoke(); }
 
  private:
   std::shared_ptr<MemoryRegion> registered_;
-  const void* domain_;
   uint32_t local_key_, remote_key_;
 };
 
@@ -184,17 +182,17 @@ class QueuePairPath final : public RdmaPath {
   bool Write(const RegionPin& from, uint64_t offset, uint32_t bytes,
              const DirectGrant& to) override {
     const ByteChannel::Piece piece{from.region().data() + offset, bytes, from.local_key()};
-    return channel_->PostDirect(piece, to.address + offset, to.key);
+    const uint64_t in_window = offset - from.window().first_page * kPageBytes;
+    return channel_->PostDirect(piece, to.address + in_window, to.key);
   }
-  std::shared_ptr<RegionPin> PinRegion(std::shared_ptr<Region> region, PinUse use,
+  std::shared_ptr<RegionPin> PinWindow(std::shared_ptr<Region> region, Window window, PinUse use,
                                        std::string* why) override {
     auto registered = MemoryRegion::Register(
-        channel_->domain(), region->data(), region->size_bytes(),
+        channel_->domain(), region->page(window.first_page), window.page_count * kPageBytes,
         use == PinUse::kGranted ? MemoryRegion::Use::kGranted : MemoryRegion::Use::kSource, why);
     if (registered == nullptr) return nullptr;
-    return std::make_shared<RegisteredPin>(std::move(region), std::move(registered));
+    return std::make_shared<RegisteredPin>(std::move(region), window, std::move(registered));
   }
-  const void* domain() const override { return channel_->domain().get(); }
   bool Flush(bool wants_completion) override { return channel_->Flush(wants_completion); }
   uint64_t posted() const override { return channel_->posted(); }
   uint64_t completed() const override { return channel_->completed(); }

@@ -59,16 +59,16 @@ class RdmaPath {
   // value.
   virtual size_t Post(Buffer* buffer, size_t offset) = 0;
   virtual size_t PostCopy(const uint8_t* bytes, size_t count) = 0;
-  // A one-sided write from a local region to the same offset in the peer's region. The write keeps
-  // its order among earlier and later posts. Returns false if the send queue is full.
+  // A one-sided write from `offset` in a local region to the same place in the peer's window `to`.
+  // The write keeps its order among earlier and later posts. Returns false if the send queue is
+  // full.
   virtual bool Write(const RegionPin& from, uint64_t offset, uint32_t bytes,
                      const DirectGrant& to) = 0;
-  // PinRegion registers the whole region, for local reads (kRead) or remote writes (kGranted). On
-  // failure, it returns null and sets `why`.
+  // PinWindow registers pages for local reads (kRead) or remote writes (kGranted). That allocates
+  // them, so call it without the engine's lock. On failure, it returns null and sets `why`.
   enum class PinUse { kRead, kGranted };
-  virtual std::shared_ptr<RegionPin> PinRegion(std::shared_ptr<Region> region, PinUse use,
-                                               std::string* why) = 0;
-  virtual const void* domain() const = 0;
+  virtual std::shared_ptr<RegionPin> PinWindow(std::shared_ptr<Region> region, Window window,
+                                               PinUse use, std::string* why) = 0;
   virtual bool Flush(bool wants_completion) = 0;
   virtual uint64_t posted() const = 0;
   virtual uint64_t completed() const = 0;

@@ -13,6 +13,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "engine/engine.h"
 
@@ -139,17 +140,20 @@ void Stream::DropBuffers() {
     // Destroying the queue pair stops all NIC access to the buffers, so they can be released.
     rdma_.reset();
     ReleaseSent();
+    for (Buffer* buffer : asked_) ReleaseChunk(buffer);
+    asked_.clear();
   }
   if (rx_ != nullptr) link_->pool().Give(rx_);
   rx_ = nullptr;
   if (tx_ != nullptr) FinishChunk();
 }
 
-void Stream::FinishChunk() {
-  tx_->writers--;
-  if (tx_->writers == 0 && tx_->released) link_->pool().Give(tx_);
-  tx_ = nullptr;
+void Stream::ReleaseChunk(Buffer* buffer) {
+  buffer->writers--;
+  if (buffer->writers == 0 && buffer->released) link_->pool().Give(buffer);
 }
+
+void Stream::FinishChunk() { ReleaseChunk(std::exchange(tx_, nullptr)); }
 
 void Stream::Close(const std::string& code, const std::string& message, int error_number) {
   if (state_ == State::kClosed) return;
@@ -347,6 +351,8 @@ bool Stream::OnBody() {
   if (frame_.type == FrameType::kPagesRefused) return OnRefusedFrame();
   if (frame_.type == FrameType::kRefusalsHeard) return OnHeardFrame();
   if (frame_.type == FrameType::kContent) return OnContentFrame();
+  if (frame_.type == FrameType::kWindowAsk) return OnWindowAsk();
+  if (frame_.type >= FrameType::kWindowGrant) return OnWindowAnswer();
   if (frame_.type >= FrameType::kPathAsk) return OnPathFrame();
   if (frame_.type >= FrameType::kDirectGrant) return OnDirectFrame();
   Sender* sender = link_->FindSender(frame_.transfer_id, frame_.epoch);
@@ -455,7 +461,8 @@ bool Stream::NextContent() {
 bool Stream::NextFrame() {
   if (state_ != State::kAttached) return false;
   if (acks_due_ && (NextGrant() || NextRefusal() || NextAck())) return true;
-  if (NextContent() || NextPathAsk()) return true;
+  if (NextContent() || NextPathAsk() || NextWindowAnswer()) return true;
+  if (by_rdma_) return NextRdmaChunk();
   tx_ = link_->Pull(this);
   return tx_ != nullptr;
 }

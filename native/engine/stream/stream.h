@@ -1,6 +1,7 @@
 // One TCP connection of a link. After the join handshake it carries chunks and acknowledgements.
 #pragma once
 #include <array>
+#include <deque>
 #include <string>
 
 #include "engine/frame.h"
@@ -77,7 +78,7 @@ class Stream final : public Pollable {
   const RdmaToken& rdma_token() const { return rdma_token_; }
   // Whether the link allows zero-copy chunks on this kind of stream.
   bool MayWriteDirectly() const;
-  // The range of the peer's memory into which this transfer may write zero-copy chunks, or null.
+  // The peer's permission for this transfer to send zero-copy chunks, or null.
   const DirectGrant* GrantOf(const TransferName& name) const;
   // Whether either end of this stream may write pages straight into the other's memory with RDMA.
   bool is_direct() const;
@@ -118,6 +119,12 @@ class Stream final : public Pollable {
   bool NextContent();
   bool NextGrant();
   bool NextPathAsk();
+  bool NextWindowAnswer();
+  bool NextRdmaChunk();
+  bool OnWindowAsk();
+  bool OnWindowAnswer();
+  void UnpinSent();
+  void ReleaseChunk(Buffer* buffer);
   bool OnHeader();
   bool OnBody();
   bool OnJoinFrame();
@@ -186,7 +193,17 @@ class Stream final : public Pollable {
   bool given_up_ = false;
   RdmaToken rdma_token_{};
   uint32_t tx_entry_ = 0;  // the next map entry to post, in a zero-copy chunk
-  // For each outgoing transfer, the memory range into which the peer lets us write.
+  // Zero-copy chunks that have asked for their windows. The peer answers in order, and the first
+  // `answered_` have their answers.
+  std::deque<Buffer*> asked_;
+  size_t answered_ = 0;
+  // Our answers to the peer's requests for windows, until they are sent.
+  struct WindowAnswer {
+    FrameHeader header;
+    std::string body;
+  };
+  std::deque<WindowAnswer> answers_;
+  // The outgoing transfers for which the peer takes zero-copy chunks.
   std::vector<std::pair<TransferName, DirectGrant>> grants_;
   // For each incoming transfer, what this stream last told the peer: whether it may write into the
   // transfer's memory.

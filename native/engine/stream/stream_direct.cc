@@ -46,25 +46,15 @@ bool Stream::NextGrant() {
       return true;
     }
     if (!may || told.handle == handle) continue;
-    const Granting granting = receiver->GrantTo(this);
-    if (granting.state == Granting::State::kLater) continue;
-    told = Told{handle, receiver->name(), granting.state == Granting::State::kGranted};
-    if (granting.state == Granting::State::kNo) continue;
+    DirectGrant grant;
+    grant.bytes = receiver->DirectBytes(this);
+    told = Told{handle, receiver->name(), grant.bytes > 0};
+    if (!told.granted) continue;
+    header.type = FrameType::kDirectGrant;
     header.transfer_id = told.name.id;
     header.epoch = told.name.epoch;
-    if (told.granted) {
-      header.type = FrameType::kDirectGrant;
-      header.body_bytes = sizeof granting.grant;
-      uint8_t body[sizeof granting.grant];
-      std::memcpy(body, &granting.grant, sizeof body);
-      QueueFrame(header, body);
-    } else {
-      link_->DirectFellBack(granting.why);
-      header.type = FrameType::kDirectRefused;
-      const size_t bytes = std::min<size_t>(granting.why.size(), kRdmaReasonBytesMax);
-      header.body_bytes = static_cast<uint32_t>(bytes);
-      QueueFrame(header, reinterpret_cast<const uint8_t*>(granting.why.data()));
-    }
+    header.body_bytes = sizeof grant;
+    QueueFrame(header, reinterpret_cast<const uint8_t*>(&grant));
     return true;
   }
   return false;
@@ -87,14 +77,9 @@ bool Stream::OnDirectFrame() {
   const auto known = std::find_if(grants_.begin(), grants_.end(),
                                   [&name](const auto& each) { return each.first == name; });
   if (known != grants_.end()) grants_.erase(known);
-  if (frame_.type == FrameType::kDirectRefused) {
-    if (frame_.plain_bytes() > 0) link_->PeerRefusedDirect(ReasonText());
-    return true;
-  }
+  if (frame_.type == FrameType::kDirectRefused) return true;
   DirectGrant grant;
   std::memcpy(&grant, small_, sizeof grant);
-  if (grant.address + grant.bytes < grant.address)
-    return Refuse("the peer granted an invalid RDMA address range");
   if (grants_.size() == kReceiversMax) grants_.erase(grants_.begin());
   grants_.emplace_back(name, grant);
   return true;

@@ -194,6 +194,7 @@ void Stream::OnRdma() {
     Close("ERR_DWCP_PEER_UNREACHABLE", "bulk stream " + remote_ + " broke: " + why, EIO);
     return;
   }
+  UnpinSent();
   ReleaseSent();
   if (rdma_->readable() > 0) Read();
   if (state_ != State::kAttached) return;
@@ -207,8 +208,7 @@ void Stream::ReleaseSent() {
   while (sent_count_ > 0) {
     const Sent& first = sent_[sent_first_];
     if (rdma_ != nullptr && first.until > rdma_->completed()) return;
-    first.buffer->writers--;
-    if (first.buffer->writers == 0 && first.buffer->released) link_->pool().Give(first.buffer);
+    ReleaseChunk(first.buffer);
     sent_first_ = (sent_first_ + 1) % kSentMax;
     sent_count_--;
   }
@@ -264,15 +264,17 @@ void Stream::WriteRdma() {
     size_t bytes;
     if (tx_ != nullptr && WritesPages()) {
       bytes = WritePages();
+      link_->counters().wire_bytes_sent += bytes;
     } else if (tx_ != nullptr) {
       bytes = rdma_->Post(tx_, tx_offset_);
       tx_offset_ += bytes;
+      link_->Sent(bytes);
     } else {
       bytes = rdma_->PostCopy(out_.data() + out_offset_, out_bytes_ - out_offset_);
       out_offset_ += bytes;
+      link_->Sent(bytes);
     }
     has_more = bytes > 0;
-    link_->Sent(bytes);
     if (tx_ != nullptr && tx_offset_ == tx_->frame_bytes()) PostedChunk();
   }
   // Update the epoll interest before releasing the lock, or it could undo another thread's Arm.

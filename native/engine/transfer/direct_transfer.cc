@@ -21,44 +21,44 @@ namespace {
 // Stands for the digest of a page that is partly written, so that it matches no real content.
 constexpr PageDigest kTorn = 0;
 
-}  // namespace
+// For fewer pages, a registration at each end and a round trip cost more than the copies.
+constexpr uint32_t kWindowPagesMin = 32;
+// After a registration has failed, the next ones would probably fail too.
+constexpr uint32_t kCopiesAfterFailure = 64;
 
-void PageSender::AllowZeroCopy() {
-  allows_zero_copy_ = true;
-  for (Stream* stream : link_->streams()) {
-    if (!stream->by_rdma() || !link_->MayWriteDirectly()) continue;
-    const void* domain = stream->rdma()->domain();
-    if (std::any_of(pins_.begin(), pins_.end(),
-                    [domain](const auto& pin) { return pin->domain() == domain; })) {
-      continue;
-    }
-    std::string why;
-    auto pin = stream->rdma()->PinRegion(region_, RdmaPath::PinUse::kRead, &why);
-    if (pin == nullptr) {
-      link_->DirectFellBack(why);
-    } else {
-      pins_.push_back(std::move(pin));
-    }
+// The pages from a chunk's first page with data to its last. Registering allocates all of them at
+// both ends. So a window has no page from outside the batch, which may be a hole, and at most half
+// of it is zeros.
+std::optional<Window> WindowOf(const MapEntry* map, uint32_t entries, uint32_t pages_min) {
+  while (entries > 0 && map[entries - 1].zero()) entries--;
+  for (; entries > 0 && map->zero(); entries--) map++;
+  if (entries == 0) return {};
+  Window window{map->first_page, 0};
+  uint32_t zero_pages = 0;
+  for (uint32_t i = 0; i < entries; i++) {
+    if (map[i].first_page != window.first_page + window.page_count) return {};
+    window.page_count += map[i].count();
+    if (map[i].zero()) zero_pages += map[i].count();
   }
+  if (window.page_count < pages_min || 2 * zero_pages > window.page_count) return {};
+  return window;
 }
+
+}  // namespace
 
 bool PageSender::MayBuildDirect(Stream* stream) {
   if (!allows_zero_copy_ || !stream->MayWriteDirectly()) return false;
   const DirectGrant* grant = stream->GrantOf(name_);
   if (grant == nullptr || grant->bytes != region_->size_bytes()) return false;
   if (!batches_.MayWriteDirectly()) return false;
-  if (stream->by_rdma()) return PinFor(stream) != nullptr;
+  if (stream->by_rdma()) {
+    if (copies_due_ == 0) return region_->mapped();
+    copies_due_--;
+    return false;
+  }
   // Later rounds hold the pages that the guest keeps writing. Many of them would change while they
   // wait in a socket, and have to be sent twice.
   return first_round_batches_ > 0 && digester_.keyed();
-}
-
-std::shared_ptr<const RegionPin> PageSender::PinFor(Stream* stream) const {
-  const void* domain = stream->rdma()->domain();
-  for (const auto& pin : pins_) {
-    if (pin->domain() == domain) return pin;
-  }
-  return nullptr;
 }
 
 // Each page is read twice: by the CPU for its digest, and by the NIC. If the guest writes in
@@ -75,11 +75,15 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
   Keep(seq, buffer);
   link_->KickOne();
   const uint32_t pages_max = chunk_bytes / kPageBytes;
+  const uint32_t window_pages_min = std::min(kWindowPagesMin, pages_max / 2);
   EncodedPages built;
   uint64_t page = share.first;
+  std::shared_ptr<RegionPin> pin;
+  std::string why;
   {
     Engine::Outside outside(link_->engine());
     MapWriter map(buffer->map());
+    bool has_gap = false;
     while (page < share.end && built.whole < pages_max && !map.full()) {
       const uint64_t next = Advance(share, page);
       const bool zero = IsZeroPage(region_->page(page));
@@ -93,7 +97,11 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
         if (sent) sent->NoteDigest(page, digest);
         built.whole++;
       }
+      const bool is_gap = next != page + 1;
       page = next;
+      // A window cannot span the gap, so end a chunk that is worth a window here.
+      if (by_rdma && is_gap && built.whole >= window_pages_min && !has_gap) break;
+      has_gap = has_gap || (is_gap && built.whole > 0);
     }
     buffer->payload_bytes = built.whole * kDirectRecordBytes;
     buffer->raw_bytes = built.whole * kPageBytes;
@@ -102,14 +110,22 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
     const FrameType type = built.whole > 0 ? FrameType::kChunkDirect : FrameType::kChunkPages;
     const uint32_t flags = built.whole > 0 && !by_rdma ? kPagesFollow : 0;
     Seal(buffer, seq, type, map.count(), flags, nullptr, nullptr);
+    const auto window =
+        by_rdma ? WindowOf(buffer->map(), map.count(), window_pages_min) : std::nullopt;
+    if (window) pin = stream->rdma()->PinWindow(region_, *window, RdmaPath::PinUse::kRead, &why);
   }
   if (built.whole == 0) {
     batches_.DirectEnded();
-  } else if (by_rdma) {
-    buffer->direct = PinFor(stream);
-    buffer->grant = *stream->GrantOf(name_);
+  } else if (pin != nullptr) {
+    buffer->direct = std::move(pin);
     core_.Bind(seq);
     link_->counters().direct_chunks++;
+  } else if (by_rdma) {
+    if (!why.empty()) {
+      link_->DirectFellBack(why);
+      copies_due_ = kCopiesAfterFailure;
+    }
+    Copy(buffer, stream);
   } else {
     // No Bind is needed: the receiver checks versions before it lets a late chunk write.
     buffer->follows = region_;
@@ -117,6 +133,11 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
   core_.Built(seq, buffer->credit_bytes());
   Count(built);
   batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
+}
+
+void PageSender::WindowRefused(Buffer* buffer, Stream* stream) {
+  copies_due_ = kCopiesAfterFailure;
+  Copy(buffer, stream);
 }
 
 // Converts a zero-copy chunk into an ordinary one. Zero pages are not checked again: if the guest
@@ -153,51 +174,62 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
   Seal(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, page_crcs, nullptr);
 }
 
-// Registration faults in the whole region, which is slow, so it runs without the engine's lock.
-Granting PageReceiver::GrantTo(Stream* stream) {
-  Granting out;
-  if (!takes_writes_ || revoked_ || failed_) return out;
-  if (!stream->by_rdma()) {
-    if (ReadsInPlace()) out.state = Granting::State::kGranted;
-    out.grant.bytes = region_->size_bytes();
-    return out;
+uint64_t PageReceiver::DirectBytes(const Stream* stream) const {
+  const bool may =
+      stream->by_rdma() ? takes_writes_ && !revoked_ && region_->mapped() : ReadsInPlace();
+  return may && !failed_ ? region_->size_bytes() : 0;
+}
+
+std::optional<DirectGrant> PageReceiver::OpenWindow(Stream* stream, uint64_t seq, Window window,
+                                                    std::string* why) {
+  if (DirectBytes(stream) == 0) return {};
+  if (window.page_count == 0 || window.page_count > kPagesPerChunkMax ||
+      uint64_t{window.first_page} + window.page_count > region_->page_count()) {
+    *why = "the window is outside the memory, or larger than a chunk";
+    return {};
   }
-  const void* domain = stream->rdma()->domain();
-  const auto refused = std::find_if(refused_pins_.begin(), refused_pins_.end(),
-                                    [domain](const auto& each) { return each.first == domain; });
-  if (refused != refused_pins_.end()) {
-    out.state = Granting::State::kRefused;
-    out.why = refused->second;
-    return out;
+  // Chunks stay within the credit, and their zero pages at most double that.
+  uint64_t open_bytes = 0;
+  for (const auto& [_, opened] : windows_) open_bytes += opened.pin->bytes();
+  if (open_bytes > 2 * link_->window_bytes() || windows_.size() >= kOutstandingMax ||
+      !stuck_windows_.empty()) {
+    *why = "too many windows are still registered";
+    return {};
   }
-  auto pin = std::find_if(pins_.begin(), pins_.end(),
-                          [domain](const auto& each) { return each->domain() == domain; });
-  if (pin == pins_.end()) {
-    out.state = Granting::State::kLater;
-    if (pinning_) return out;
-    pinning_ = true;
-    std::shared_ptr<RegionPin> made;
-    {
-      Engine::Outside outside(link_->engine());
-      made = stream->rdma()->PinRegion(region_, RdmaPath::PinUse::kGranted, &out.why);
+  std::shared_ptr<RegionPin> pin;
+  {
+    Engine::Outside outside(link_->engine());
+    pin = stream->rdma()->PinWindow(region_, window, RdmaPath::PinUse::kGranted, why);
+  }
+  if (pin == nullptr) return {};
+  if (!windows_.emplace(seq, OpenedWindow{stream->id(), pin}).second) {
+    *why = "the chunk has a window already";
+    return {};
+  }
+  return DirectGrant{reinterpret_cast<uint64_t>(region_->page(window.first_page)), pin->bytes(),
+                     pin->remote_key()};
+}
+
+// Revoke cannot miss the window while it is in neither list, because it waits for this thread.
+void PageReceiver::CloseWindow(uint64_t seq) {
+  const auto opened = windows_.extract(seq);
+  if (opened.empty()) return;
+  const bool is_closed = [&] {
+    Engine::Outside outside(link_->engine());
+    return opened.mapped().pin->Revoke();
+  }();
+  if (!is_closed) stuck_windows_.push_back(opened.mapped().pin);
+}
+
+void PageReceiver::CloseWindows(int stream) {
+  for (auto it = windows_.begin(); it != windows_.end();) {
+    if (it->second.stream != stream) {
+      ++it;
+      continue;
     }
-    pinning_ = false;
-    if (made == nullptr) {
-      refused_pins_.emplace_back(domain, out.why);
-      out.state = Granting::State::kRefused;
-      return out;
-    }
-    pins_.push_back(std::move(made));
-    pin = pins_.end() - 1;
-    // Other streams could not grant RDMA access while the memory was being registered. Wake them,
-    // so that they try again.
-    for (Stream* other : link_->streams()) other->AcksDue();
+    if (!it->second.pin->Revoke()) stuck_windows_.push_back(it->second.pin);
+    it = windows_.erase(it);
   }
-  out.state = Granting::State::kGranted;
-  out.grant.address = reinterpret_cast<uint64_t>(region_->data());
-  out.grant.bytes = region_->size_bytes();
-  out.grant.key = (*pin)->remote_key();
-  return out;
 }
 
 // The digests are all that protects these pages in transit, so they must be keyed.
@@ -242,14 +274,16 @@ bool PageReceiver::Revoke() {
   revoked_ = true;
   const auto revoke = [this] {
     bool all = true;
-    for (auto& pin : pins_) all = pin->Revoke() && all;
+    for (auto& [_, opened] : windows_) all = opened.pin->Revoke() && all;
+    for (auto& pin : stuck_windows_) all = pin->Revoke() && all;
     return all;
   };
   if (!revoke()) {
     link_->CloseRdmaStreams();
     if (!revoke()) return false;
   }
-  pins_.clear();
+  windows_.clear();
+  stuck_windows_.clear();
   // Tell the peer that it may no longer write into this memory, so that it stops posting RDMA
   // writes.
   for (Stream* stream : link_->streams()) stream->AcksDue();

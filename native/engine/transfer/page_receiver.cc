@@ -31,7 +31,7 @@ const char* PageReceiver::Check(const FrameHeader& header, Buffer* buffer) {
   const bool by_rdma = is_direct && !header.pages_follow();
   if (header.pages_follow() && !ReadsInPlace())
     return "received a zero-copy chunk without having granted access";
-  if (by_rdma && pins_.empty())
+  if (by_rdma && windows_.count(header.seq) == 0)
     return "received a zero-copy chunk without having granted RDMA access";
   if (is_direct && !IsPlain(header, buffer->map()))
     return "received a zero-copy chunk with encoded pages";
@@ -165,6 +165,8 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
              "a chunk's header matches the transfer that receives it");
   DWCP_CHECK(header.codec() == Codec::kNone || landing.records != nullptr,
              "a chunk is decoded before it is written");
+  // Before the pages are verified, so that the peer cannot change them afterwards.
+  CloseWindow(header.seq);
   Arrival chunk;
   chunk.seq = header.seq;
   const std::shared_ptr<StorageReader> storage = landing.records == nullptr ? nullptr : Storage();

@@ -111,7 +111,7 @@ struct Buffer {
   };
   Pins pins;
   // For zero-copy over RDMA: the local registration to read from, and the remote range to write to.
-  std::shared_ptr<const RegionPin> direct;
+  std::shared_ptr<RegionPin> direct;
   DirectGrant grant;
   // For zero-copy over TCP: the region whose pages follow the frame.
   std::shared_ptr<const Region> follows;

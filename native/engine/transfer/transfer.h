@@ -95,6 +95,8 @@ class Sender {
   // arrive. HoldsBack says whether there are such chunks, and Settled queues them for resending.
   uint32_t Settled(int stream) { return core_.Settled(stream); }
   bool HoldsBack(int stream) const { return !failed_ && core_.HoldsBack(stream); }
+  // Converts a zero-copy chunk whose window the peer did not register. Releases the lock meanwhile.
+  virtual void WindowRefused(Buffer*, Stream*) {}
   virtual void Fail(const std::string& code, const std::string& message) = 0;
   virtual SendCounters counters() const = 0;
   // Returns all buffers to the pool. A buffer that a stream is still sending is returned
@@ -107,8 +109,7 @@ class Sender {
   friend class Engine;
   virtual bool HasWork() = 0;
   virtual void Heard(const AckState&) {}
-  // Converts a zero-copy chunk into an ordinary one for retransmission. Releases the lock
-  // meanwhile.
+  // Converts a zero-copy chunk into an ordinary one. Releases the lock meanwhile.
   virtual void Copy(Buffer*, Stream*) {}
   virtual Holds BufferFor(const Stream*) const { return Holds::kAnything; }
   // Builds the next chunk in `buffer`, numbers it and frames it. Returns false if there was nothing
@@ -143,9 +144,8 @@ class PageSender final : public Sender {
              std::shared_ptr<Region> region, PageDigester digester);
   // Overrides the link's codec policy and disables the content cache. Call before the first chunk.
   void UsePolicy(const CodecPolicy& policy);
-  // Allows zero-copy chunks, and registers the region for RDMA. Call it before dirty tracking first
-  // write-protects the pages, because pinning counts as a write.
-  void AllowZeroCopy();
+  void AllowZeroCopy() { allows_zero_copy_ = true; }
+  void WindowRefused(Buffer* buffer, Stream* stream) override;
   // Queues a batch of pages. Returns false if too many batches are queued.
   bool Send(const PageSet& pages);
   void Fail(const std::string& code, const std::string& message) override;
@@ -175,8 +175,6 @@ class PageSender final : public Sender {
   bool MayBuildDirect(Stream* stream);
   void BuildDirect(Buffer* buffer, Stream* stream);
   void Copy(Buffer* buffer, Stream* stream) override;
-  // The region's registration that this RDMA stream can read from, or null.
-  std::shared_ptr<const RegionPin> PinFor(Stream* stream) const;
   Share TakeShare(uint32_t chunk_bytes);
   // Returns the page that follows `page` in the share, and starts fetching it.
   uint64_t Advance(const Share& share, uint64_t page) const;
@@ -223,15 +221,7 @@ class PageSender final : public Sender {
   // dirty are unchanged, and these digests let them be skipped. Discarded whenever a chunk is built
   // without updating them.
   std::shared_ptr<SentPages> sent_;
-  std::vector<std::shared_ptr<const RegionPin>> pins_;  // one per protection domain
-};
-
-// The receiver's decision on whether the peer may write straight into its region.
-struct Granting {
-  enum class State { kNo, kRefused, kLater, kGranted };
-  State state = State::kNo;
-  DirectGrant grant;
-  std::string why;
+  uint32_t copies_due_ = 0;  // chunks to copy before another window is tried
 };
 
 // The receiving end of a transfer: checks arriving chunks and writes them to their destination.
@@ -254,8 +244,15 @@ class Receiver {
   virtual bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) = 0;
   RefusalLog& refusals() { return refusals_; }
   virtual void Tick(uint64_t) {}
-  // Decides whether to grant this stream zero-copy write access. May release the lock.
-  virtual Granting GrantTo(Stream*) { return {}; }
+  // The size of the region into which this stream may send zero-copy chunks, or 0 if it may not.
+  virtual uint64_t DirectBytes(const Stream*) const { return 0; }
+  // Registers the pages that chunk `seq` is about to write by RDMA, until that chunk arrives or the
+  // stream closes. On failure, returns nothing and sets `why`. Releases the lock meanwhile.
+  virtual std::optional<DirectGrant> OpenWindow(Stream*, uint64_t /*seq*/, Window, std::string*) {
+    return {};
+  }
+  // Call once the stream's queue pair is destroyed.
+  virtual void CloseWindows(int /*stream*/) {}
   // Reads from `socket` into the region: the pages of a checked zero-copy chunk, from byte `offset`
   // of them on. Returns what readv would. Call it without the engine's lock.
   virtual ssize_t ReadInPlace(int, const FrameHeader&, const MapEntry*, size_t) { return -1; }
@@ -287,7 +284,10 @@ class PageReceiver final : public Receiver {
   void TakeWrites() { takes_writes_ = true; }
   // Declares that the region holds only zeros.
   void StartEmpty() { starts_empty_ = true; }
-  Granting GrantTo(Stream* stream) override;
+  uint64_t DirectBytes(const Stream* stream) const override;
+  std::optional<DirectGrant> OpenWindow(Stream* stream, uint64_t seq, Window window,
+                                        std::string* why) override;
+  void CloseWindows(int stream) override;
   ssize_t ReadInPlace(int socket, const FrameHeader& header, const MapEntry* map,
                       size_t offset) override;
   bool Revoke() override;
@@ -310,6 +310,8 @@ class PageReceiver final : public Receiver {
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
   std::mutex& StripeOfRun(uint64_t first, uint64_t end);
   bool ReadsInPlace() const;
+  // Ends the write access of chunk `seq`. Releases the lock meanwhile.
+  void CloseWindow(uint64_t seq);
   // Requires the page's lock. Returns false for a stale version; otherwise the caller writes the
   // page.
   bool Admit(uint64_t page, uint64_t seq);
@@ -369,9 +371,12 @@ class PageReceiver final : public Receiver {
   bool starts_empty_ = false;
   bool takes_writes_ = false;
   bool revoked_ = false;
-  bool pinning_ = false;                          // a thread is registering the region
-  std::vector<std::shared_ptr<RegionPin>> pins_;  // one per protection domain
-  std::vector<std::pair<const void*, std::string>> refused_pins_;
+  struct OpenedWindow {
+    int stream;
+    std::shared_ptr<RegionPin> pin;
+  };
+  std::map<uint64_t, OpenedWindow> windows_;               // by the sequence number of their chunk
+  std::vector<std::shared_ptr<RegionPin>> stuck_windows_;  // the device refused to deregister them
 };
 
 }  // namespace dwcp

@@ -7,8 +7,11 @@ import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const RDMA_FEATURE = 'rdma';
-/** The handshake feature for zero-copy RDMA writes from one memory region into the other. */
-const RDMA_DIRECT_FEATURE = 'rdma-direct';
+/**
+ * The handshake feature for zero-copy RDMA writes from one memory region into the other. Earlier
+ * releases offer `rdma-direct`, which registered whole regions, and get the ring buffers instead.
+ */
+const RDMA_DIRECT_FEATURE = 'rdma-windows';
 
 export interface RdmaPlan {
   /** Both values use RDMA where available. `rdma` also reports why RDMA is unavailable. */

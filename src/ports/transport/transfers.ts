@@ -17,8 +17,8 @@ export interface TransferName {
 export interface PageSendOptions extends TransferName {
   readonly region: Region;
   /**
-   * Allows pages to be sent straight from the region, without a copy. For RDMA, `sendPages` then
-   * pins the region, so write protection for dirty tracking must be set up only after that call.
+   * Allows pages to be sent straight from the region, without a copy. RDMA pins the pages in
+   * flight, which some kernels count as a write through the region's own mapping.
    */
   readonly isZeroCopy?: boolean;
   readonly profile?: TransferProfile;
@@ -80,8 +80,8 @@ export type SendEvent =
 export interface PageReceiveOptions extends TransferName {
   readonly region: Region;
   /**
-   * Allows pages to be written straight into the region, and checked there. RDMA pins the region
-   * for that. No page may be read until `PageReceiver.revoke` has ended that access.
+   * Allows pages to be written straight into the region, and checked there. No page may be read
+   * until `PageReceiver.revoke` has ended that access.
    */
   readonly isZeroCopy?: boolean;
   /** The region holds only zeros, so a zero page need not be written, which would allocate it. */
