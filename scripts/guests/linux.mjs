@@ -52,6 +52,12 @@ const GUESTS = {
     // Under emulation, the kernel would spend 4 of its 8 seconds of boot time decompressing itself.
     isUnpacked: true,
   },
+  'recent-lab': {
+    source: 'lab-init.cc',
+    modules: ['virtio_pci', 'virtio_console', ...HOST_FILES, ...SOFT_ROCE],
+    isUnpacked: true,
+    isRecent: true,
+  },
   'kvm-lab': {
     source: 'lab-init.cc',
     modules: ['virtio_pci', 'virtio_console', 'virtio_blk', ...HOST_FILES, ...KVM_HOST],

@@ -28,6 +28,8 @@ export interface TwoNodesOptions {
   readonly keys: string;
   readonly qemu: QemuBinary;
   readonly electionMs: number;
+  /** Both nodes' address. Defaults to loopback. */
+  readonly host?: string;
   readonly settings?: Partial<StartNodeOptions>;
 }
 
@@ -53,8 +55,7 @@ export class TwoNodes {
   }
 
   static async start(options: TwoNodesOptions): Promise<TwoNodes> {
-    const { directory, keys, qemu, electionMs, settings } = options;
-    const host = '127.0.0.1';
+    const { directory, keys, qemu, electionMs, settings, host = '127.0.0.1' } = options;
     const start = (id: string, peer: string, port: number): Promise<DwcpNode> =>
       startNode({
         id,
@@ -72,6 +73,11 @@ export class TwoNodes {
     const a = await start('a', 'b', b.address.controlPort);
     await Promise.all([a.ready(), b.ready()]);
     return new TwoNodes(options, a, b);
+  }
+
+  /** The node that currently runs the VM. */
+  get owner(): DwcpNode {
+    return this.#nodes[0];
   }
 
   /** The pid of the QEMU that currently runs the VM. */

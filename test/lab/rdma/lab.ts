@@ -26,7 +26,8 @@ exit 1
 
 await labCommand({
   name: 'rdma',
-  guest: 'lab',
+  // The usual kernel is too old for a QEMU's direct path.
+  guest: process.env['DWCP_LAB_KERNEL'] === 'recent' ? 'recent-lab' : 'lab',
   hardware: ['-cpu', 'max', '-smp', '2'],
   // With two CPUs the guest sometimes crashes while booting on a busy host, because one CPU runs
   // stale code.
