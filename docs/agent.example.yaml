@@ -83,6 +83,7 @@ link:
   encryption: on
   cipher: aes-128-gcm
   streams: auto
+  threads: auto
   chunkBytes: auto
   windowBytes: 32MiB
   congestionControl: auto

@@ -70,6 +70,7 @@
         'engine/transfer/direct_transfer.cc',
         'engine/encode_pool.cc',
         'engine/engine.cc',
+        'engine/engine_lock.cc',
         'engine/frame.cc',
         'engine/io_loop.cc',
         'engine/link.cc',
@@ -88,6 +89,7 @@
         'engine/stream/stream_direct.cc',
         'engine/stream/stream_pages.cc',
         'engine/stream/stream_rdma.cc',
+        'engine/stream/stream_windows.cc',
         'engine/transfer/transfer.cc',
         'engine/transfer/wire_probe.cc',
         # memory

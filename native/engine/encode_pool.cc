@@ -1,17 +1,28 @@
 #include "engine/encode_pool.h"
 
+#include <pthread.h>
+
 #include "engine/engine.h"
 
 namespace dwcp {
 
 void EncodePool::Start() {
   if (stopping_ || !threads_.empty()) return;
-  for (size_t i = 0; i < threads_wanted_; i++) threads_.emplace_back([this] { Run(); });
+  threads_.emplace_back([this] { Run(); });
+}
+
+void EncodePool::Grow() {
+  if (idle_ > 0 || threads_.size() == threads_wanted_) return;
+  try {
+    threads_.emplace_back([this] { Run(); });
+  } catch (const std::system_error&) {
+    threads_wanted_ = threads_.size();
+  }
 }
 
 void EncodePool::Stop() {
   {
-    std::lock_guard<std::mutex> lock(*mutex_);
+    std::lock_guard<EngineLock> lock(*mutex_);
     stopping_ = true;
     work_.notify_all();
   }
@@ -20,8 +31,9 @@ void EncodePool::Stop() {
 }
 
 void EncodePool::Run() {
+  pthread_setname_np(pthread_self(), "dwcp-encode");
   PageEncoder encoder;
-  std::unique_lock<std::mutex> lock(*mutex_);
+  std::unique_lock<EngineLock> lock(*mutex_);
   while (!stopping_) {
     if (engine_->wanted()) {
       // Let a waiting JavaScript call take the lock first, as the I/O threads do.
@@ -32,6 +44,7 @@ void EncodePool::Run() {
     }
     if (Sender* sender = engine_->NextToEncode()) {
       Kick();
+      Grow();
       sender->EncodeAhead(&encoder);
       continue;
     }

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "codec/page_encoder.h"
+#include "engine/engine_lock.h"
 
 namespace dwcp {
 
@@ -17,15 +18,15 @@ class Engine;
 
 class EncodePool {
  public:
-  EncodePool(Engine* engine, std::mutex* mutex, size_t threads)
+  EncodePool(Engine* engine, EngineLock* mutex, size_t threads)
       : engine_(engine), mutex_(mutex), threads_wanted_(threads) {}
   ~EncodePool() { Stop(); }
   EncodePool(const EncodePool&) = delete;
   EncodePool& operator=(const EncodePool&) = delete;
 
   size_t size() const { return threads_wanted_; }
-  // Starts the threads on first use, so that an engine that never compresses has none. Idempotent.
-  // The caller holds the engine's lock.
+  // Starts the first thread, so that an engine that never compresses has none. The others start
+  // when there is work for them. Idempotent. The caller holds the engine's lock.
   void Start();
   // Wakes an idle worker to look for work. The caller holds the engine's lock.
   void Kick() {
@@ -36,13 +37,14 @@ class EncodePool {
 
  private:
   void Run();
+  void Grow();
 
   Engine* engine_;
-  std::mutex* mutex_;
+  EngineLock* mutex_;
   size_t threads_wanted_;
   size_t idle_ = 0;
   bool stopping_ = false;
-  std::condition_variable work_;
+  std::condition_variable_any work_;
   std::vector<std::thread> threads_;
 };
 

@@ -137,6 +137,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     linkMode: mode,
     linkModeRules: modeRules,
     streams,
+    threads: config.link.threads,
     chunkBytes,
     windowBytes,
     congestionControl,
