@@ -50,7 +50,8 @@ export class Hosts {
     const cluster = await startDemoCluster({
       nodes: NODES,
       program: AGENT,
-      settings: { qemu: { ...qemu }, memoryOvercommit: 100 },
+      // Otherwise the agent that stops last would warn of its lost quorum each time.
+      settings: { qemu: { ...qemu }, memoryOvercommit: 100, log: { level: 'error' } },
       settingsOf: (_, node) => ({ metrics: { listen: metrics.get(node) } }),
       environment: (directory, node) => ({ DWCP_BENCH_SOCKET: socketOf(directory, node) }),
     });

@@ -47,6 +47,7 @@ export interface LinkReceiveCore {
   offered(seq: number, bytes: number): 'new' | 'duplicate' | 'impossible';
   mayAdmit(page: number, seq: number): boolean;
   admitPage(page: number, seq: number): boolean;
+  admitBlock(firstPage: number, seq: number): boolean;
   landed(seq: number): void;
   holds(seq: number): boolean;
   ack(): LinkAck;

@@ -8,6 +8,7 @@ import { benches } from '../../bench/registry.ts';
  */
 const smaller: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
   ['headline', new Map([['cases', 'cutover']])],
+  ['size', new Map([['cases', 'sparse-ram,disk,domains,vms']])],
   ['wan-migration', new Map([['arms', 'ours,multifd-zstd']])],
 ]);
 

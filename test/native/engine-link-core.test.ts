@@ -238,6 +238,16 @@ test('a chunk that was overtaken never lands over newer content', () => {
   assert.deepEqual(land(receiver, 1, [2, 3]), [2], 'page 3 has newer content');
 });
 
+test('a block of zeros and a single page keep their order, whichever arrives first', () => {
+  const receiver = new LinkReceiveCore(WINDOW_BYTES, 1024);
+  for (const seq of [1, 2, 3]) assert.equal(receiver.offered(seq, 1), 'new');
+  assert.equal(receiver.admitPage(511, 3), true);
+  assert.equal(receiver.admitBlock(0, 2), false, 'page 511 has newer content');
+  assert.equal(receiver.admitPage(0, 1), true, 'a refused block records nothing');
+  assert.equal(receiver.admitBlock(512, 2), true);
+  assert.deepEqual([receiver.admitPage(600, 1), receiver.admitPage(600, 3)], [false, true]);
+});
+
 test('a caller that breaks a contract fails an assertion', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
   assert.throws(() => receiver.admitPage(0, 1), /only a claimed chunk writes/);

@@ -128,6 +128,7 @@ void ExportLinkReceiveCore(Napi::Object exports) {
       W::Method("offered", Offered),
       W::Method("mayAdmit", [](auto& c, Arguments a) { return c.MayAdmit(a[0], a[1]); }),
       W::Method("admitPage", [](auto& c, Arguments a) { return c.AdmitPage(a[0], a[1]); }),
+      W::Method("admitBlock", [](auto& c, Arguments a) { return c.AdmitBlock(a[0], a[1]); }),
       W::Method("landed", [](auto& c, Arguments a) { c.Landed(a[0]); }),
       W::Method("holds", [](auto& c, Arguments a) { return c.Holds(a[0]); }),
       W::Method("ack", Ack),
