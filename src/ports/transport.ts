@@ -7,7 +7,7 @@
  * must answer a keyed challenge (see {@link BulkStreamEvent}) before it joins the link to a peer,
  * so that an unauthenticated connection never reaches the chunk parser.
  */
-import type { DwcpError, Outcome } from '../util/errors.ts';
+import type { Completion, DwcpError, Outcome } from '../util/errors.ts';
 import type { ContentCacheCounters } from './content-cache.ts';
 import type { Region } from './memory.ts';
 import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
@@ -220,7 +220,7 @@ export interface BulkLink {
   sendPages(options: PageSendOptions, listener: (event: SendEvent) => void): PageSender;
   receivePages(options: PageReceiveOptions, listener: (event: ReceiveEvent) => void): PageReceiver;
   /** Stores a region's pages in this host's content cache. Without a cache, `open` is not called. */
-  cache?(open: () => Region | null): void;
+  cache?(open: (done: Completion<Region | null>) => void): void;
   sendBytes(options: ByteSendOptions, listener: (event: ByteSendEvent) => void): ByteSender;
   receiveBytes(
     options: ByteReceiveOptions,

@@ -41,7 +41,7 @@ import type {
   WireProbe,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
-import { DwcpError } from '../util/errors.ts';
+import { type Completion, DwcpError } from '../util/errors.ts';
 import { openProbe, setCodecPolicy } from './native-encoding.ts';
 import { errorOf, transferClosed } from './native-errors.ts';
 import { NativePipeReader, NativePipeWriter, type PipeTransfer } from './native-pipes.ts';
@@ -205,10 +205,14 @@ export class NativeBulkLink implements BulkLink {
     };
   }
 
-  cache(open: () => Region | null): void {
-    const region = this.#cache && open();
-    if (region) this.#cache?.keep(region);
-    region?.close();
+  cache(open: (done: Completion<Region | null>) => void): void {
+    if (this.#cache === null) return;
+    // The cache is only a saving, so memory that cannot be opened is left out.
+    open((region) => {
+      if (!region.ok || region.value === null) return;
+      this.#cache?.keep(region.value);
+      region.value.close();
+    });
   }
 
   receivePages(options: PageReceiveOptions, listener: Listener<ReceiveEvent>): PageReceiver {

@@ -97,8 +97,8 @@ export function ramAddress(pid: number, memoryBytes: number): bigint | null {
 }
 
 /** As `ramAddress`, but null if the RAM is in a shared file. */
-export function privateRamAddress(pid: number, memoryBytes: number): bigint | null {
-  const [address = null, other] = privateMappings(textOf(`/proc/${pid}/smaps`), memoryBytes);
+export async function privateRamAddress(pid: number, memoryBytes: number): Promise<bigint | null> {
+  const [address = null, other] = privateMappings(await readSmaps(pid), memoryBytes);
   return other === undefined ? address : null;
 }
 

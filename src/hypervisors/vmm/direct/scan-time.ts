@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { filledBytes } from '../memory.ts';
 
 /** For one thread and 4 KiB pages; see bench/results/size.md. */
-const MS_PER_USED_GIB = 4;
+const MS_PER_USED_GIB = 3;
 /** As in native/memory/tracking/outside/tracked_file.cc. */
 const THREADS_MAX = 16;
 

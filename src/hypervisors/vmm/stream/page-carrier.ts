@@ -15,6 +15,7 @@ import type { ByteSender, PageSender } from '../../../ports/transport.ts';
 import type { Carried, Carrier, CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
 import { privateRamAddress } from '../digests/ram-digests.ts';
@@ -134,16 +135,16 @@ export class PageCarrier implements Carrier {
     } finally {
       region.close();
     }
-    link.cache?.(() => this.#openRam());
+    link.cache?.((done) => complete(() => this.#openRam(), done));
   }
 
   /**
    * The cache must read the RAM during the migration, because afterwards this QEMU is killed. RAM in
    * a file is left out: reading would fill the holes by which verification knows a balloon's pages.
    */
-  #openRam(): NativeRegion | null {
+  async #openRam(): Promise<NativeRegion | null> {
     const { pid, memoryBytes } = this.#qemu;
-    const address = privateRamAddress(pid, memoryBytes);
+    const address = await privateRamAddress(pid, memoryBytes);
     return address === null ? null : openProcessRam(pid, address, memoryBytes);
   }
 
