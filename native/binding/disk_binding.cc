@@ -1,5 +1,5 @@
-// JavaScript bindings for disk images. The I/O runs on libuv's thread pool, and an asynchronous
-// call reports to the `(error, value)` callback that is its last argument.
+// JavaScript bindings for disk images. An asynchronous call runs on a thread of its own, and
+// reports to the `(error, value)` callback that is its last argument.
 #include "binding/disk_binding.h"
 
 #include <fcntl.h>
@@ -17,10 +17,12 @@
 #include <utility>
 #include <vector>
 
+#include "binding/memory/digest_binding.h"
 #include "binding/memory/digest_key.h"
 #include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
+#include "binding/own_thread.h"
 #include "disk/disk_reader.h"
 #include "disk/image_file.h"
 #include "disk/served_image.h"
@@ -28,40 +30,29 @@
 namespace dwcp {
 namespace {
 
-class Work final : public Napi::AsyncWorker {
- public:
-  using Answer = std::function<Napi::Value(Napi::Env)>;
-  Work(const Napi::Function& done, std::function<void()> run, Answer answer)
-      : AsyncWorker(done), run_(std::move(run)), answer_(std::move(answer)) {}
-  // Keeps `object` from being garbage-collected until the callback has run.
-  void Hold(const Napi::Object& object) { held_ = Napi::Persistent(object); }
+constexpr char kThreadName[] = "dwcp-disk";
 
- private:
-  void Execute() override {
-    try {
-      run_();
-    } catch (const std::system_error& error) {
-      error_ = std::make_unique<std::system_error>(error);
-      SetError(error.what());
-    }
-  }
-  std::vector<napi_value> GetResult(Napi::Env env) override { return {env.Null(), answer_(env)}; }
-  void OnError(const Napi::Error& error) override {
-    Callback().Call({error_ ? NativeError(Env(), *error_).Value() : error.Value()});
-  }
+// Keeps an object from being garbage-collected, for the `answer` of RunOnOwnThread to capture.
+std::shared_ptr<Napi::ObjectReference> Hold(const Napi::Value& object) {
+  return std::make_shared<Napi::ObjectReference>(Napi::Persistent(object.As<Napi::Object>()));
+}
 
-  std::function<void()> run_;
-  Answer answer_;
-  std::unique_ptr<std::system_error> error_;
-  Napi::ObjectReference held_;
-};
+void Require(int error, const char* what) {
+  if (error != 0) throw std::system_error(error, std::generic_category(), what);
+}
 
 uint64_t Wide(const Napi::Value& value) {
   return static_cast<uint64_t>(value.As<Napi::Number>().Int64Value());
 }
 
-// Converts a JavaScript {secret, hashes} object, or null, into a Survey: a table with a keyed hash
-// of each disk page, by which two hosts find the pages in which their images differ.
+PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
+  PageSet* pages = &PageSetWrap::From(value).set();
+  if (pages->page_count() == page_count) return pages;
+  throw Napi::RangeError::New(value.Env(), "the page set and the region differ in size");
+}
+
+// Converts a JavaScript {secret, hashes, filled} object, or null, into a Survey: a table with a
+// keyed hash of each disk page, by which two hosts find the pages in which their images differ.
 std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page_count) {
   if (value.IsNull()) return nullptr;
   const auto object = value.As<Napi::Object>();
@@ -70,13 +61,8 @@ std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page
     throw Napi::RangeError::New(value.Env(), "the page hashes cover fewer pages than the disk has");
   }
   const disk::DiskSecret secret = DiskSecretFrom(object.Get("secret"));
-  return std::shared_ptr<disk::Survey>(new disk::Survey{PageHasher(secret.data()), hashes});
-}
-
-PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
-  PageSet* pages = &PageSetWrap::From(value).set();
-  if (pages->page_count() == page_count) return pages;
-  throw Napi::RangeError::New(value.Env(), "the page set and the region differ in size");
+  const PageSet& filled = *PagesFrom(object.Get("filled"), hashes->page_count());
+  return std::shared_ptr<disk::Survey>(new disk::Survey{PageHasher(secret.data()), hashes, filled});
 }
 
 // The JavaScript class DiskImage. `new DiskImage(sizeBytes, digestKey, fd)` opens a raw image, and
@@ -109,14 +95,6 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
                                                info[3].As<Napi::String>(), size_bytes);
   }
 
-  // Wraps `call`, which returns 0 or an errno, as work for the thread pool.
-  static Work* WorkOf(const Napi::Value& done, const char* what, std::function<int()> call) {
-    const auto run = [what, call] {
-      if (const int error = call()) throw std::system_error(error, std::generic_category(), what);
-    };
-    return new Work(done.As<Napi::Function>(), run, [](Napi::Env env) { return env.Undefined(); });
-  }
-
   // Reads the arguments (firstPage, pageCount) and returns firstPage + pageCount. Throws a
   // RangeError if that range extends beyond the disk.
   uint64_t EndOf(const Napi::CallbackInfo& info) const {
@@ -129,40 +107,48 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
     return RegionWrap::New(info.Env(), disk::OpenImage::RegionOf(image_));
   }
 
-  // JavaScript method scan(firstPage, pageCount, survey, filled, done): reads these pages on the
-  // thread pool and records their digests. OpenImage::Scan explains `survey` and `filled`.
+  // JavaScript method scan(firstPage, pageCount, survey, done): answers with the number of pages
+  // that OpenImage::Scan covered.
   void Scan(const Napi::CallbackInfo& info) {
     const uint64_t first = Wide(info[0]), end = EndOf(info);
     const auto survey = SurveyFrom(info[2], image_->page_count());
-    PageSet* filled = survey ? PagesFrom(info[3], survey->hashes->page_count()) : nullptr;
-    Work* work =
-        WorkOf(info[4], "reading a disk image", [image = image_, first, end, survey, filled] {
-          return image->Scan(first, end, survey.get(), filled);
-        });
-    if (survey) work->Hold(info[3].As<Napi::Object>());
-    work->Queue();
+    const auto filled = survey ? Hold(info[2].As<Napi::Object>().Get("filled")) : nullptr;
+    const auto next = std::make_shared<uint64_t>(first);
+    const auto run = [image = image_, next, end, survey] {
+      Require(image->Scan(next.get(), end, survey.get()), "reading a disk image");
+    };
+    const auto answer = [first, next, survey, filled](Napi::Env env) -> Napi::Value {
+      if (survey) PageSetWrap::From(filled->Value()).set() = std::move(survey->filled);
+      return Napi::Number::New(env, static_cast<double>(*next - first));
+    };
+    RunOnOwnThread(kThreadName, info[3], run, answer);
   }
 
-  Napi::Value Digests(const Napi::CallbackInfo& info) {
-    std::vector<PageDigest> digests;
-    for (uint64_t page = Wide(info[0]), end = EndOf(info); page < end; page++) {
-      digests.push_back(image_->Digest(page));
-    }
-    const auto* bytes = reinterpret_cast<const uint8_t*>(digests.data());
-    return Napi::Buffer<uint8_t>::Copy(info.Env(), bytes, digests.size() * sizeof(PageDigest));
+  // JavaScript method digests(firstPage, pageCount, done).
+  void Digests(const Napi::CallbackInfo& info) {
+    const uint64_t first = Wide(info[0]), end = EndOf(info);
+    const auto runs = std::make_shared<DigestRuns>();
+    RunOnOwnThread(
+        kThreadName, info[2],
+        [image = image_, first, end, runs] { *runs = image->Digests(first, end); },
+        [runs](Napi::Env env) { return ToJavaScript(env, *runs); });
   }
 
-  void ForgetDigests(const Napi::CallbackInfo&) { image_->ForgetDigests(); }
+  void ForgetDigests(const Napi::CallbackInfo& info) {
+    RunOnOwnThread(kThreadName, info[0], [image = image_] { image->ForgetDigests(); });
+  }
 
   void Flush(const Napi::CallbackInfo& info) {
-    WorkOf(info[0], "flushing a disk image", [image = image_] { return image->Flush(); })->Queue();
+    RunOnOwnThread(kThreadName, info[0],
+                   [image = image_] { Require(image->Flush(), "flushing a disk image"); });
   }
 
   // JavaScript method close(flushes, done): closes the image, after a flush if `flushes` is true.
   void Close(const Napi::CallbackInfo& info) {
     const bool flushes = info[0].As<Napi::Boolean>();
-    const auto close = [image = image_, flushes] { return image->Close(flushes); };
-    WorkOf(info[1], "closing a disk image", close)->Queue();
+    RunOnOwnThread(kThreadName, info[1], [image = image_, flushes] {
+      Require(image->Close(flushes), "closing a disk image");
+    });
   }
 
   std::shared_ptr<disk::OpenImage> image_;
@@ -234,15 +220,13 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
     const auto run = [state = state_, pages, bytes_max] {
       state->seen_bytes = Reader(state.get())->Next(pages, bytes_max);
     };
-    const auto answer = [state = state_](Napi::Env env) -> Napi::Value {
+    const auto answer = [state = state_, held = Hold(info[0])](Napi::Env env) -> Napi::Value {
       return Napi::Number::New(env, static_cast<double>(state->seen_bytes));
     };
-    auto* work = new Work(info[2].As<Napi::Function>(), run, answer);
-    work->Hold(info[0].As<Napi::Object>());
-    work->Queue();
+    RunOnOwnThread(kThreadName, info[2], run, answer);
   }
 
-  // Connects on the first read, on a pool thread, because connecting blocks.
+  // Connects on the first read, off the event loop, because connecting blocks.
   static std::shared_ptr<disk::DiskReader> Reader(State* state) {
     {
       std::lock_guard<std::mutex> lock(state->mutex);
@@ -282,16 +266,20 @@ Napi::Value CreateSparseRegion(const Napi::CallbackInfo& info) {
   return RegionWrap::New(info.Env(), region);
 }
 
-// dropPages(region, pages): frees these pages of a scratch region. They then read as zeros.
+// dropPages(region, pages, done): frees these pages of a scratch region. They then read as zeros.
 void DropPages(const Napi::CallbackInfo& info) {
-  const auto region = RegionWrap::From(info[0]).region();
-  const PageSet& pages = *PagesFrom(info[1], region->page_count());
-  for (uint64_t first = pages.Next(0); first < pages.page_count();) {
-    uint64_t end = first + 1;
-    while (end < pages.page_count() && pages.Has(end)) end++;
-    (void)madvise(region->page(first), (end - first) * kPageBytes, MADV_DONTNEED);
-    first = pages.Next(end);
-  }
+  auto region = RegionWrap::From(info[0]).region();
+  const PageSet* pages = PagesFrom(info[1], region->page_count());
+  auto run = [region = std::move(region), pages] {
+    for (uint64_t first = pages->Next(0); first < pages->page_count();) {
+      uint64_t end = first + 1;
+      while (end < pages->page_count() && pages->Has(end)) end++;
+      (void)madvise(region->page(first), (end - first) * kPageBytes, MADV_DONTNEED);
+      first = pages->Next(end);
+    }
+  };
+  RunOnOwnThread(kThreadName, info[2], std::move(run),
+                 [held = Hold(info[1])](Napi::Env env) { return env.Undefined(); });
 }
 
 // JavaScript function inspectFile(fd): returns the file's size and whether it is locked.
@@ -335,7 +323,7 @@ void ReadPieces(const Napi::CallbackInfo& info) {
   const auto answer = [read](Napi::Env env) -> Napi::Value {
     return Napi::Buffer<uint8_t>::Copy(env, read->data(), read->size());
   };
-  (new Work(info[3].As<Napi::Function>(), run, answer))->Queue();
+  RunOnOwnThread(kThreadName, info[3], run, answer);
 }
 
 }  // namespace

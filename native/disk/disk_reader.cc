@@ -1,5 +1,7 @@
 #include "disk/disk_reader.h"
 
+#include <sys/mman.h>
+
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
@@ -27,10 +29,11 @@ DiskReader::DiskReader(Pass pass)
 
 uint64_t DiskReader::Next(PageSet* pages, uint64_t bytes_max) {
   const uint64_t page_count = pass_.region->page_count();
+  const uint64_t first_hashes = next_page_ / kHashesPerPage;
   uint64_t seen = 0;
   while (seen * kPageBytes < bytes_max && next_page_ < page_count) {
-    const Extent extent = CurrentExtent();
-    const uint64_t past = std::min(client_.size_bytes(), extent.offset + extent.bytes);
+    const Extent extent = client_.ExtentAt(next_page_ * kPageBytes);
+    const uint64_t past = extent.end();
     const bool has_news =
         pass_.bitmap.empty() ? !(extent.flags & kReadsAsZero) : (extent.flags & kDirty) != 0;
     const uint64_t whole_end = past == client_.size_bytes() ? page_count : past / kPageBytes;
@@ -41,17 +44,11 @@ uint64_t DiskReader::Next(PageSet* pages, uint64_t bytes_max) {
       seen += SkipPages(whole_end, pages);
     }
   }
-  return seen * kPageBytes;
-}
-
-const Extent& DiskReader::CurrentExtent() {
-  const uint64_t offset = next_page_ * kPageBytes;
-  for (; extent_ < extents_.size(); extent_++) {
-    if (offset < extents_[extent_].offset + extents_[extent_].bytes) return extents_[extent_];
+  if (pass_.survey != nullptr) {
+    const uint64_t bytes = (next_page_ / kHashesPerPage - first_hashes) * kPageBytes;
+    (void)madvise(pass_.survey->hashes->page(first_hashes), bytes, MADV_DONTNEED);
   }
-  extents_ = client_.Extents(offset, client_.size_bytes() - offset);
-  extent_ = 0;
-  return extents_.front();
+  return seen * kPageBytes;
 }
 
 uint64_t DiskReader::ReadPages(uint64_t end, PageSet* pages) {
@@ -72,10 +69,12 @@ uint64_t DiskReader::ReadPages(uint64_t end, PageSet* pages) {
 }
 
 uint64_t DiskReader::SkipPages(uint64_t end, PageSet* pages) {
-  const uint64_t first = std::exchange(next_page_, end);
-  if (pass_.survey == nullptr) return 0;
   // These pages are zeros at the source, but the destination's existing image may have old data
   // there. Such pages are sent as zero pages.
+  const uint64_t old_data =
+      pass_.survey ? pass_.survey->filled.Next(next_page_ / kHashesPerPage) * kHashesPerPage : end;
+  const uint64_t first = std::max(next_page_, old_data);
+  next_page_ = end = std::min(end, old_data + kHashesPerPage);
   uint64_t count = 0;
   for (uint64_t page = first; page < end; page++) {
     if (!IsLacking(page, nullptr)) continue;

@@ -18,6 +18,7 @@ struct Pass {
   std::string export_name;
   // Selects the pages to copy. With a dirty bitmap: the dirty pages. Otherwise, with a survey (the
   // hashes of the destination's image): the pages that differ. With neither: all non-zero pages.
+  // The pass frees the hashes behind it.
   std::string bitmap;
   std::shared_ptr<Survey> survey;
   std::shared_ptr<DiskContents> contents;  // indexes each page that is read; may be null
@@ -33,9 +34,7 @@ class DiskReader {
   void Cancel() { client_.Cancel(); }
 
  private:
-  // The extent in which `next_page_` begins.
-  const Extent& CurrentExtent();
-  // Each of these two methods advances to page `end`, and returns how many pages it examined.
+  // Each of these two methods advances towards page `end`, and returns how many pages it examined.
   uint64_t ReadPages(uint64_t end, PageSet* pages);
   uint64_t SkipPages(uint64_t end, PageSet* pages);
   // Whether the destination needs this page. A null `bytes` means a zero page.
@@ -44,8 +43,6 @@ class DiskReader {
   const Pass pass_;
   NbdClient client_;
   const std::shared_ptr<Region> buffer_;
-  std::vector<Extent> extents_;
-  size_t extent_ = 0;
   uint64_t next_page_ = 0;
 };
 

@@ -17,11 +17,14 @@ class Image {
 
   uint64_t page_count() const { return PagesOf(size_bytes_); }
   virtual void Read(uint64_t first, uint64_t count, uint8_t* to) = 0;
-  // A null `bytes` writes zeros, as a hole if the image supports holes.
-  virtual void Write(uint64_t page, const uint8_t* bytes) = 0;
+  // A null `bytes` writes zeros, as a hole if the image supports holes. The hole is read back, at
+  // the latest by Flush, because verification takes a cleared page to be zeros.
+  virtual void Write(uint64_t first, uint64_t count, const uint8_t* bytes) = 0;
   // Returns a page number such that all pages from `first` up to it are zero. The returned page
   // itself may be zero too.
   virtual uint64_t SkipZeros(uint64_t first, uint64_t end) = 0;
+  // Where the data at page `first` ends, as far as the image knows of holes. Greater than `first`.
+  virtual uint64_t EndOfData(uint64_t first) = 0;
   // Makes every write that returned before this call durable.
   virtual void Flush() = 0;
 

@@ -42,32 +42,45 @@ void ImageFile::Read(uint64_t first, uint64_t count, uint8_t* to) {
   std::memset(to + done, 0, count * kPageBytes - done);
 }
 
-void ImageFile::Write(uint64_t page, const uint8_t* bytes) {
-  if (bytes == nullptr) return Clear(page);
-  const size_t wanted = BytesOf(page, 1);
+void ImageFile::Write(uint64_t first, uint64_t count, const uint8_t* bytes) {
+  if (bytes == nullptr) return Clear(first, first + count);
+  const size_t wanted = BytesOf(first, count);
   for (size_t done = 0; done < wanted;) {
-    const ssize_t put = pwrite(fd_, bytes + done, wanted - done, OffsetOf(page, done));
+    const ssize_t put = pwrite(fd_, bytes + done, wanted - done, OffsetOf(first, done));
     if (put < 0 && errno == EINTR) continue;
     if (put <= 0) Throw(put < 0 ? errno : EIO, "writing a disk image");
     done += static_cast<size_t>(put);
   }
 }
 
-void ImageFile::Clear(uint64_t page) {
-  alignas(64) uint8_t bytes[kPageBytes];
-  Read(page, 1, bytes);
-  if (IsZeroPage(bytes)) return;
-  const int mode = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
-  if (fallocate(fd_, mode, OffsetOf(page), static_cast<off_t>(BytesOf(page, 1))) == 0) return;
+void ImageFile::Clear(uint64_t first, uint64_t end) {
+  first = FindData(first, end);
+  if (first == end) return;
+  const auto bytes = static_cast<off_t>(BytesOf(first, end - first));
+  (void)fallocate(fd_, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, OffsetOf(first), bytes);
   // Not every file system or device supports punching holes.
-  std::memset(bytes, 0, kPageBytes);
-  Write(page, bytes);
+  static constexpr uint8_t kZeros[kPageBytes] = {};
+  while ((first = FindData(first, end)) < end) Write(first++, 1, kZeros);
+}
+
+uint64_t ImageFile::FindData(uint64_t first, uint64_t end) {
+  alignas(64) uint8_t bytes[kPageBytes];
+  for (; first < end && (first = SkipZeros(first, end)) < end; first++) {
+    Read(first, 1, bytes);
+    if (!IsZeroPage(bytes)) return first;
+  }
+  return end;
 }
 
 uint64_t ImageFile::SkipZeros(uint64_t first, uint64_t end) {
   const off_t data = lseek(fd_, OffsetOf(first), SEEK_DATA);
   if (data < 0) return errno == ENXIO ? end : first;
   return std::clamp(static_cast<uint64_t>(data) / kPageBytes, first, end);
+}
+
+uint64_t ImageFile::EndOfData(uint64_t first) {
+  const off_t hole = lseek(fd_, OffsetOf(first), SEEK_HOLE);
+  return hole < 0 ? page_count() : std::max(first + 1, PagesOf(static_cast<uint64_t>(hole)));
 }
 
 void ImageFile::Flush() {

@@ -11,12 +11,15 @@ class ImageFile final : public Image {
   ImageFile(int fd, uint64_t size_bytes);
   ~ImageFile() override;
   void Read(uint64_t first, uint64_t count, uint8_t* to) override;
-  void Write(uint64_t page, const uint8_t* bytes) override;
+  void Write(uint64_t first, uint64_t count, const uint8_t* bytes) override;
   uint64_t SkipZeros(uint64_t first, uint64_t end) override;
+  uint64_t EndOfData(uint64_t first) override;
   void Flush() override;
 
  private:
-  void Clear(uint64_t page);
+  void Clear(uint64_t first, uint64_t end);
+  // The first of these pages that does not read as zeros, or `end`.
+  uint64_t FindData(uint64_t first, uint64_t end);
 
   int fd_;
 };

@@ -23,13 +23,17 @@ constexpr uint64_t kReplyMagic = 0x3e889045565a9;
 constexpr uint32_t kRequestMagic = 0x25609513;
 constexpr uint32_t kSimpleMagic = 0x67446698;
 constexpr uint32_t kChunkMagic = 0x668e33ef;
+constexpr uint32_t kExtendedRequestMagic = 0x21e41c71, kExtendedChunkMagic = 0x6e8a278c;
 
 constexpr uint32_t kOptionGo = 7, kOptionStructured = 8, kOptionContext = 10;
+constexpr uint32_t kOptionExtended = 11;
 constexpr uint32_t kReplyAck = 1, kReplyError = 1u << 31;
 constexpr uint16_t kCommandRead = 0, kCommandWrite = 1, kCommandDisconnect = 2, kCommandFlush = 3;
 constexpr uint16_t kCommandZeros = 6, kCommandStatus = 7;
+constexpr uint16_t kOneExtent = 1 << 3, kHasPayload = 1 << 5;
 constexpr uint16_t kChunkDone = 1;
 constexpr uint16_t kChunkNone = 0, kChunkData = 1, kChunkHole = 2, kChunkStatus = 5;
+constexpr uint16_t kChunkExtendedStatus = 6;
 constexpr uint16_t kChunkError = 1 << 15;
 
 // Limits on replies: an option reply holds a few names, and a block status reply as many extents as
@@ -37,6 +41,12 @@ constexpr uint16_t kChunkError = 1 << 15;
 constexpr uint32_t kOptionBytesMax = 64 * 1024;
 constexpr size_t kRepliesMax = 16;
 constexpr uint32_t kStatusBytesMax = 16 << 20;
+// QEMU's main loop, and with it the guest's I/O, waits while it lists the extents of a request.
+// Even a hole takes it time in a qcow2 image: up to a second for 16 TiB.
+constexpr uint64_t kListedBytes = uint64_t{1} << 31, kHoleBytes = uint64_t{1} << 36;
+// The longest request without extended headers, and how many requests QEMU takes at once.
+constexpr uint64_t kCompactBytesMax = (uint64_t{1} << 32) - (1 << 20);
+constexpr uint64_t kPendingMax = 16;
 // The socket timeout. If the QEMU process is stopped (as by SIGSTOP), a request fails after the
 // first timeout.
 constexpr time_t kSilentSeconds = 30;
@@ -69,7 +79,8 @@ T At(const uint8_t* bytes) {
 }  // namespace
 
 NbdClient::NbdClient(const std::string& socket_path, const std::string& export_name,
-                     const std::string& context) {
+                     const std::string& context)
+    : is_allocation_(context == kAllocation) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   if (socket_path.size() >= sizeof address.sun_path) Throw(ENAMETOOLONG, socket_path);
@@ -117,7 +128,13 @@ void NbdClient::Negotiate(const std::string& export_name, const std::string& con
   const uint32_t flags = htobe32(3);  // NBD_FLAG_C_FIXED_NEWSTYLE | NBD_FLAG_C_NO_ZEROES
   Put(&flags, sizeof flags);
 
-  Option(kOptionStructured, {});
+  try {
+    Option(kOptionExtended, {});
+    is_extended_ = true;
+  } catch (const std::system_error& error) {
+    if (error.code().value() != ENOENT) throw;
+    Option(kOptionStructured, {});
+  }
 
   std::vector<uint8_t> asked;
   AppendText(&asked, export_name);
@@ -169,31 +186,72 @@ NbdClient::Replies NbdClient::Option(uint32_t option, const std::vector<uint8_t>
   }
 }
 
-std::vector<Extent> NbdClient::Extents(uint64_t offset, uint64_t bytes) {
-  Request(kCommandStatus, offset, static_cast<uint32_t>(std::min<uint64_t>(bytes, 1u << 31)));
-  std::vector<Extent> extents;
-  for (;;) {
-    const Chunk chunk = NextChunk();
-    if (chunk.type == kChunkStatus) {
-      if (chunk.bytes < 12 || chunk.bytes % 8 != 4 || chunk.bytes > kStatusBytesMax) {
-        Broken("a block status reply has an invalid length");
-      }
-      std::vector<uint8_t> body(chunk.bytes);
-      Take(body.data(), body.size());
-      if (be32toh(At<uint32_t>(body.data())) != context_id_)
-        Broken("a block status reply has the wrong context id");
-      for (size_t at = 4; at < body.size(); at += 8) {
-        const uint32_t length = be32toh(At<uint32_t>(&body[at]));
-        if (length == 0) Broken("a block status reply has an empty extent");
-        extents.push_back({offset, length, be32toh(At<uint32_t>(&body[at + 4]))});
-        offset += length;
-      }
+Extent NbdClient::ExtentAt(uint64_t offset) {
+  if (extents_.empty() || offset < extents_.front().offset || offset >= extents_.back().end()) {
+    const uint64_t far_bytes = is_extended_ ? size_bytes_ : kCompactBytesMax;
+    const bool follows_hole = !extents_.empty() && offset == extents_.back().end() &&
+                              (extents_.back().flags & kReadsAsZero) != 0;
+    if (!is_allocation_) {
+      // A bitmap is in QEMU's memory, and the last one is read while the VM is paused.
+      AskStatus(offset, far_bytes, 0, kPendingMax);
+    } else if (follows_hole) {
+      AskStatus(offset, std::min(far_bytes, kHoleBytes), kOneExtent, 1);
+    } else {
+      AskStatus(offset, kListedBytes, 0, 1);
+    }
+  }
+  return *std::partition_point(extents_.begin(), extents_.end(),
+                               [offset](const Extent& each) { return each.end() <= offset; });
+}
+
+void NbdClient::AskStatus(uint64_t offset, uint64_t bytes, uint16_t flags, uint64_t requests) {
+  std::vector<std::vector<Extent>> answers;
+  const uint64_t first_cookie = cookie_ + 1;
+  for (uint64_t at = offset; at < size_bytes_ && answers.size() < requests; at += bytes) {
+    Request(kCommandStatus, at, std::min(bytes, size_bytes_ - at), flags);
+    answers.emplace_back();
+  }
+  for (size_t pending = answers.size(); pending > 0;) {
+    const Chunk chunk = NextChunk(answers.size());
+    const uint64_t index = chunk.cookie - first_cookie;
+    if (chunk.type == (is_extended_ ? kChunkExtendedStatus : kChunkStatus)) {
+      answers[index] = TakeExtents(chunk, offset + index * bytes);
     } else if (chunk.type != kChunkNone || chunk.bytes != 0) {
       Broken("unexpected reply to a block status request");
     }
-    if (chunk.flags & kChunkDone) break;
+    if (chunk.flags & kChunkDone) pending--;
   }
-  if (extents.empty()) Broken("a block status reply has no extents");
+  extents_.clear();
+  for (const std::vector<Extent>& answer : answers) {
+    // An answer may end early. The later ones are then asked for again.
+    if (answer.empty() || answer.front().offset != offset) break;
+    extents_.insert(extents_.end(), answer.begin(), answer.end());
+    offset = answer.back().end();
+  }
+  if (extents_.empty()) Broken("a block status reply has no extents");
+}
+
+std::vector<Extent> NbdClient::TakeExtents(const Chunk& chunk, uint64_t offset) {
+  // The head has the context's id, and each extent a length and flags. Extended headers double the
+  // size of all three.
+  const size_t word = is_extended_ ? 8 : 4;
+  if (chunk.bytes < 3 * word || chunk.bytes % (2 * word) != word || chunk.bytes > kStatusBytesMax) {
+    Broken("a block status reply has an invalid length");
+  }
+  std::vector<uint8_t> body(chunk.bytes);
+  Take(body.data(), body.size());
+  if (be32toh(At<uint32_t>(body.data())) != context_id_)
+    Broken("a block status reply has the wrong context id");
+  const auto word_at = [&](size_t at) -> uint64_t {
+    return is_extended_ ? be64toh(At<uint64_t>(&body[at])) : be32toh(At<uint32_t>(&body[at]));
+  };
+  std::vector<Extent> extents;
+  for (size_t at = word; at < body.size() && offset < size_bytes_; at += 2 * word) {
+    const uint64_t length = std::min(word_at(at), size_bytes_ - offset);
+    if (length == 0) Broken("a block status reply has an empty extent");
+    extents.push_back({offset, length, static_cast<uint32_t>(word_at(at + word))});
+    offset += length;
+  }
   return extents;
 }
 
@@ -227,7 +285,9 @@ void NbdClient::Read(uint64_t offset, uint32_t bytes, uint8_t* to) {
 }
 
 void NbdClient::Write(uint64_t offset, uint32_t bytes, const uint8_t* from) {
-  Request(from == nullptr ? kCommandZeros : kCommandWrite, offset, bytes);
+  extents_.clear();
+  const uint16_t flags = from != nullptr && is_extended_ ? kHasPayload : 0;
+  Request(from == nullptr ? kCommandZeros : kCommandWrite, offset, bytes, flags);
   if (from != nullptr) Put(from, bytes);
   AwaitDone();
 }
@@ -243,34 +303,38 @@ void NbdClient::AwaitDone() {
   if (!is_done) Broken("unexpected reply to a write or flush request");
 }
 
-void NbdClient::Request(uint16_t type, uint64_t offset, uint32_t bytes) {
-  uint8_t request[28] = {};
-  const uint32_t magic = htobe32(kRequestMagic), length = htobe32(bytes);
-  const uint16_t command = htobe16(type);
-  const uint64_t cookie = htobe64(++cookie_), place = htobe64(offset);
+void NbdClient::Request(uint16_t type, uint64_t offset, uint64_t bytes, uint16_t flags) {
+  uint8_t request[32] = {};
+  const uint32_t magic = htobe32(is_extended_ ? kExtendedRequestMagic : kRequestMagic);
+  const uint16_t command[2] = {htobe16(flags), htobe16(type)};
+  // A compact header ends after the first half of the last word.
+  const uint64_t words[3] = {htobe64(++cookie_), htobe64(offset),
+                             htobe64(is_extended_ ? bytes : bytes << 32)};
   std::memcpy(request, &magic, 4);
-  std::memcpy(request + 6, &command, 2);
-  std::memcpy(request + 8, &cookie, 8);
-  std::memcpy(request + 16, &place, 8);
-  std::memcpy(request + 24, &length, 4);
-  Put(request, sizeof request);
+  std::memcpy(request + 4, command, 4);
+  std::memcpy(request + 8, words, 24);
+  Put(request, is_extended_ ? 32 : 28);
 }
 
-NbdClient::Chunk NbdClient::NextChunk() {
-  uint8_t head[20];
-  Take(head, 16);
+NbdClient::Chunk NbdClient::NextChunk(uint64_t pending) {
+  uint8_t head[32];
+  Take(head, is_extended_ ? 32 : 16);
   const uint32_t magic = be32toh(At<uint32_t>(head));
-  const bool is_reply = magic == kChunkMagic || magic == kSimpleMagic;
-  if (!is_reply || be64toh(At<uint64_t>(head + 8)) != cookie_)
-    Broken("a reply does not match the pending request");
+  const uint64_t cookie = be64toh(At<uint64_t>(head + 8));
+  const bool is_reply =
+      is_extended_ ? magic == kExtendedChunkMagic : magic == kChunkMagic || magic == kSimpleMagic;
+  if (!is_reply || cookie_ - cookie >= pending) Broken("a reply does not match a pending request");
   if (magic == kSimpleMagic) {
     const auto error = static_cast<int>(be32toh(At<uint32_t>(head + 4)));
     if (error != 0) Throw(error, "QEMU reported an I/O error on the disk");
-    return {kChunkDone, kChunkNone, 0};
+    return {kChunkDone, kChunkNone, 0, cookie};
   }
-  Take(head + 16, 4);
+  if (!is_extended_)
+    Take(head + 28, 4);
+  else if (At<uint32_t>(head + 24) != 0)
+    Broken("a reply is longer than 4 GiB");
   const Chunk chunk{be16toh(At<uint16_t>(head + 4)), be16toh(At<uint16_t>(head + 6)),
-                    be32toh(At<uint32_t>(head + 16))};
+                    be32toh(At<uint32_t>(head + 28)), cookie};
   if (chunk.type & kChunkError) {
     uint8_t error[4];
     if (chunk.bytes < sizeof error) Broken("an error reply has no error code");

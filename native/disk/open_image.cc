@@ -10,7 +10,9 @@
 namespace dwcp::disk {
 namespace {
 
-constexpr uint64_t kScanPages = 256;
+// The data that one call reads. Its storage may be slow, and its caller has time-outs.
+constexpr uint64_t kScannedPagesMax = 8192;
+constexpr uint64_t kDigestedPagesMax = kScannedPagesMax + kHashesPerPage;
 
 // O_DIRECT requires this alignment.
 struct alignas(kPageBytes) Page {
@@ -22,11 +24,7 @@ class Landing final : public PageFile {
   explicit Landing(std::shared_ptr<OpenImage> image) : image_(std::move(image)) {}
   int Read(uint64_t page, uint8_t* to) override { return image_->Read(page, to); }
   int Write(uint64_t first, uint64_t count, const uint8_t* bytes) override {
-    int error = 0;
-    for (uint64_t i = 0; i < count && error == 0; i++) {
-      error = image_->Write(first + i, bytes == nullptr ? nullptr : bytes + i * kPageBytes);
-    }
-    return error;
+    return image_->Write(first, count, bytes);
   }
   int Clear(uint64_t first, uint64_t count) override { return Write(first, count, nullptr); }
 
@@ -37,7 +35,11 @@ class Landing final : public PageFile {
 }  // namespace
 
 OpenImage::OpenImage(std::unique_ptr<Image> image, PageDigester digester)
-    : image_(std::move(image)), digester_(std::move(digester)), digests_(image_->page_count()) {}
+    : image_(std::move(image)),
+      digester_(std::move(digester)),
+      page_count_(image_->page_count()),
+      digests_(page_count_),
+      recorded_(page_count_) {}
 
 std::shared_ptr<Region> OpenImage::RegionOf(std::shared_ptr<OpenImage> image) {
   const uint64_t size_bytes = image->page_count() * kPageBytes;
@@ -70,29 +72,64 @@ int OpenImage::Read(uint64_t page, uint8_t* to) {
   });
 }
 
-int OpenImage::Write(uint64_t page, const uint8_t* bytes) {
+int OpenImage::Write(uint64_t first, uint64_t count, const uint8_t* bytes) {
   return Use([&] {
-    image_->Write(page, bytes);
-    digests_[page] = bytes == nullptr ? 0 : digester_.Digest(bytes) ^ digester_.of_zeros();
+    image_->Write(first, count, bytes);
+    if (bytes != nullptr) return Record(first, count, bytes);
+    std::lock_guard<std::mutex> lock(recorded_mutex_);
+    for (uint64_t page = first; page < first + count; page++) recorded_.Remove(page);
   });
 }
 
-int OpenImage::Scan(uint64_t first, uint64_t end, Survey* survey, PageSet* filled) {
-  std::vector<Page> pages(kScanPages);
+void OpenImage::Record(uint64_t first, uint64_t count, const uint8_t* bytes) {
+  for (uint64_t i = 0; i < count; i++)
+    digests_[first + i] = digester_.Digest(bytes + i * kPageBytes);
+  std::lock_guard<std::mutex> lock(recorded_mutex_);
+  recorded_.AddRange(first, count);
+}
+
+int OpenImage::Scan(uint64_t* next, uint64_t end, Survey* survey) {
+  std::vector<Page> pages(kHashesPerPage);
   return Use([&] {
-    while (first < end && (first = image_->SkipZeros(first, end)) < end) {
-      const uint64_t count = std::min(kScanPages, end - first);
-      image_->Read(first, count, reinterpret_cast<uint8_t*>(pages.data()));
-      for (uint64_t i = 0; i < count; i++, first++) {
-        const uint8_t* bytes = pages[i].bytes;
-        if (IsZeroPage(bytes)) continue;
-        digests_[first] = digester_.Digest(bytes) ^ digester_.of_zeros();
-        if (survey == nullptr) continue;
-        survey->hasher.Hash(bytes, survey->HashOf(first));
-        filled->Add(first / kHashesPerPage);
+    for (uint64_t read = 0; *next < end && read < kScannedPagesMax;) {
+      uint64_t first = image_->SkipZeros(*next, end);
+      *next = std::min(end, (first / kHashesPerPage + 1) * kHashesPerPage);
+      while (first < *next) {
+        if (first >= end_of_data_) end_of_data_ = image_->EndOfData(first);
+        const uint64_t count = std::min<uint64_t>(*next, end_of_data_) - first;
+        image_->Read(first, count, reinterpret_cast<uint8_t*>(pages.data()));
+        for (uint64_t i = 0; i < count; i++, first++) {
+          const uint8_t* bytes = pages[i].bytes;
+          if (IsZeroPage(bytes)) continue;
+          Record(first, 1, bytes);
+          if (survey == nullptr) continue;
+          survey->hasher.Hash(bytes, survey->HashOf(first));
+          survey->filled.Add(first / kHashesPerPage);
+        }
+        read += count;
+        if (first < *next) first = image_->SkipZeros(first, *next);
       }
     }
   });
+}
+
+DigestRuns OpenImage::Digests(uint64_t first, uint64_t end) {
+  std::shared_lock<std::shared_mutex> lock(mutex_);
+  std::lock_guard<std::mutex> recorded_lock(recorded_mutex_);
+  // A run counts its pages in 32 bits.
+  end = std::min(end, first + UINT32_MAX);
+  DigestRuns runs;
+  for (uint64_t left = kDigestedPagesMax; first < end && left > 0;) {
+    uint64_t past = std::min(end, recorded_.Next(first));
+    const PageDigest digest = past > first ? digester_.of_zeros() : digests_[first];
+    if (past == first) {
+      for (; past < end && left > 0 && recorded_.Has(past) && digests_[past] == digest; past++)
+        left--;
+    }
+    runs.Append(digest, static_cast<uint32_t>(past - first));
+    first = past;
+  }
+  return runs;
 }
 
 int OpenImage::Flush() {
@@ -109,6 +146,7 @@ int OpenImage::Close(bool flushes) {
 void OpenImage::ForgetDigests() {
   std::unique_lock<std::shared_mutex> lock(mutex_);
   digests_.Clear();
+  recorded_.Clear();
 }
 
 }  // namespace dwcp::disk

@@ -4,6 +4,8 @@
 #include <cstring>
 #include <system_error>
 
+#include "memory/page_kernels.h"
+
 namespace dwcp::disk {
 namespace {
 
@@ -30,17 +32,34 @@ void ServedImage::Read(uint64_t first, uint64_t count, uint8_t* to) {
   std::memset(to + bytes, 0, count * kPageBytes - bytes);
 }
 
-void ServedImage::Write(uint64_t page, const uint8_t* bytes) {
+void ServedImage::Write(uint64_t first, uint64_t count, const uint8_t* bytes) {
   std::lock_guard<std::mutex> lock(mutex_);
-  gathered_[page].assign(bytes, bytes == nullptr ? bytes : bytes + kPageBytes);
+  for (uint64_t i = 0; i < count; i++) {
+    std::vector<uint8_t>& page = gathered_[first + i];
+    page.clear();
+    if (bytes != nullptr) page.assign(bytes + i * kPageBytes, bytes + (i + 1) * kPageBytes);
+  }
   if (gathered_.size() >= kGatheredPagesMax) Drain();
 }
 
 uint64_t ServedImage::SkipZeros(uint64_t first, uint64_t end) {
   std::lock_guard<std::mutex> lock(mutex_);
   Drain();
-  const Extent extent = client_.Extents(first * kPageBytes, BytesOf(first, end - first)).front();
-  return extent.flags & kReadsAsZero ? std::min(end, first + extent.bytes / kPageBytes) : first;
+  const uint64_t end_offset = std::min(client_.size_bytes(), end * kPageBytes);
+  for (uint64_t offset = first * kPageBytes; offset < end_offset;) {
+    const Extent extent = client_.ExtentAt(offset);
+    if ((extent.flags & kReadsAsZero) == 0) return offset / kPageBytes;
+    offset = extent.end();
+  }
+  return end;
+}
+
+uint64_t ServedImage::EndOfData(uint64_t first) {
+  std::lock_guard<std::mutex> lock(mutex_);
+  Drain();
+  const Extent extent = client_.ExtentAt(first * kPageBytes);
+  // The page may begin with the end of a hole.
+  return extent.flags & kReadsAsZero ? first + 1 : PagesOf(extent.end());
 }
 
 void ServedImage::Flush() {
@@ -65,8 +84,18 @@ void ServedImage::Drain() {
     }
     const auto bytes = static_cast<uint32_t>(BytesOf(first, count));
     client_.Write(first * kPageBytes, bytes, is_zero ? nullptr : run.data());
+    if (is_zero) RequireZeros(first, count);
   }
   gathered_.clear();
+}
+
+void ServedImage::RequireZeros(uint64_t first, uint64_t count) {
+  std::vector<uint8_t> read(count * kPageBytes);
+  client_.Read(first * kPageBytes, static_cast<uint32_t>(BytesOf(first, count)), read.data());
+  for (uint64_t i = 0; i < count; i++) {
+    if (IsZeroPage(&read[i * kPageBytes])) continue;
+    throw std::system_error(EIO, std::generic_category(), "a cleared block still has data");
+  }
 }
 
 }  // namespace dwcp::disk

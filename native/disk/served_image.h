@@ -15,13 +15,15 @@ class ServedImage final : public Image {
  public:
   ServedImage(const std::string& socket_path, const std::string& export_name, uint64_t size_bytes);
   void Read(uint64_t first, uint64_t count, uint8_t* to) override;
-  void Write(uint64_t page, const uint8_t* bytes) override;
+  void Write(uint64_t first, uint64_t count, const uint8_t* bytes) override;
   uint64_t SkipZeros(uint64_t first, uint64_t end) override;
+  uint64_t EndOfData(uint64_t first) override;
   void Flush() override;
 
  private:
   // Writes out the batched pages. The caller holds `mutex_`.
   void Drain();
+  void RequireZeros(uint64_t first, uint64_t count);
 
   std::mutex mutex_;
   NbdClient client_;

@@ -21,25 +21,25 @@ struct DigestRuns {
   template <typename DigestOf>
   static DigestRuns Fold(uint32_t page_count, const DigestOf& digest_of) {
     DigestRuns folded;
-    uint32_t listed = 0;
-    const auto end_list = [&] {
-      if (listed > 0) folded.runs.push_back({listed, listed});
-      listed = 0;
-    };
     for (uint32_t page = 0, end; page < page_count; page = end) {
       const PageDigest digest = digest_of(page);
       for (end = page + 1; end < page_count && digest_of(end) == digest;) end++;
-      if (end - page < kRepeatPagesMin) {
-        for (uint32_t at = page; at < end; at++) folded.digests.push_back(digest);
-        listed += end - page;
-        continue;
-      }
-      end_list();
-      folded.runs.push_back({end - page, 1});
-      folded.digests.push_back(digest);
+      folded.Append(digest, end - page);
     }
-    end_list();
     return folded;
+  }
+
+  // Adds `count` pages that have the same digest.
+  void Append(PageDigest digest, uint32_t count) {
+    if (count >= kRepeatPagesMin) {
+      runs.push_back({count, 1});
+      digests.push_back(digest);
+      return;
+    }
+    if (runs.empty() || runs.back().page_count != runs.back().digest_count) runs.push_back({0, 0});
+    runs.back().page_count += count;
+    runs.back().digest_count += count;
+    digests.insert(digests.end(), count, digest);
   }
 
   std::vector<Run> runs;

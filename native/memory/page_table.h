@@ -10,6 +10,8 @@
 #include <new>
 #include <type_traits>
 
+#include "memory/unmap.h"
+
 namespace dwcp {
 
 template <typename T>
@@ -34,7 +36,7 @@ class PageTable {
     size_t mapped_bytes;  // 0 for a table on the heap
     void operator()(T* values) const {
       if (mapped_bytes == 0) return std::free(values);
-      munmap(values, mapped_bytes);
+      UnmapSoon(values, mapped_bytes);
     }
   };
   using Values = std::unique_ptr<T[], Free>;

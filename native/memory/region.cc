@@ -170,11 +170,7 @@ uint64_t Region::NextData(uint64_t page) const {
 
 Region::~Region() {
   guard_.reset();
-  if (fd_ >= 0 || !parts_.empty()) {
-    UnmapFileSoon(data_, size_bytes_);
-  } else if (data_ != nullptr) {
-    munmap(data_, size_bytes_);
-  }
+  if (data_ != nullptr) UnmapSoon(data_, size_bytes_);
   if (fd_ >= 0) close(fd_);
   for (const Part& part : parts_) close(part.fd);
 }

@@ -1,4 +1,4 @@
-// Unmapping a file costs about 20 ms for each mapped GiB, which the agent's event loop must not
+// Unmapping costs about 20 ms for each GiB that was used, which the agent's event loop must not
 // wait for.
 #pragma once
 #include <sys/mman.h>
@@ -9,7 +9,7 @@
 
 namespace dwcp {
 
-inline void UnmapFileSoon(uint8_t* data, uint64_t size_bytes) {
+inline void UnmapSoon(void* data, uint64_t size_bytes) {
   constexpr uint64_t kAtOnceBytesMax = 64 << 20;
   const auto unmap = [data, size_bytes] {
     // munmap alone would drop the mapping from /proc/self/maps while its pages still count as

@@ -13,7 +13,7 @@ import { keyBytes } from './memory.ts';
 /** A table of digests in native memory. It lives until the handle is garbage-collected. */
 export type DigestTableHandle = { readonly brand: 'digest table' };
 
-interface NativeRuns {
+export interface NativeRuns {
   /** For each run, the number of its pages and that of its digests. */
   readonly counts: Uint32Array;
   readonly digests: Uint8Array;
@@ -73,7 +73,7 @@ export function probeProcessPage(pid: number, address: bigint): void {
   coded(() => addon.probeProcessPage(pid, address));
 }
 
-function runsOf({ counts, digests }: NativeRuns): Digests {
+export function runsOf({ counts, digests }: NativeRuns): Digests {
   const runs: DigestRun[] = [];
   for (let at = 0, from = 0; at < counts.length; at += 2) {
     const end = from + (counts[at + 1] ?? 0) * PAGE_DIGEST_BYTES;

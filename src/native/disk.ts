@@ -2,24 +2,19 @@
  * Reads the disks of a running QEMU over NBD, and writes the destination's images. See
  * `native/disk/`.
  */
-import type { DigestKey, PageSet, Region } from '../ports/memory.ts';
+import type { DigestKey, Digests, PageSet, Region } from '../ports/memory.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addon, coded } from './addon.ts';
+import { type NativeRuns, runsOf } from './digests.ts';
 import { keyBytes, type NativeRegion } from './memory.ts';
 
 type Answer<T> = (error: (Error & { readonly errno?: string }) | null, value?: T) => void;
 
 interface ImageHandle {
   landing(): NativeRegion;
-  scan(
-    firstPage: number,
-    pageCount: number,
-    survey: DiskSurvey | null,
-    filled: PageSet | null,
-    done: Answer<void>,
-  ): void;
-  digests(firstPage: number, pageCount: number): Uint8Array;
-  forgetDigests(): void;
+  scan(firstPage: number, pageCount: number, survey: DiskSurvey | null, done: Answer<number>): void;
+  digests(firstPage: number, pageCount: number, done: Answer<NativeRuns>): void;
+  forgetDigests(done: Answer<void>): void;
   flush(done: Answer<void>): void;
   close(flushes: boolean, done: Answer<void>): void;
 }
@@ -44,7 +39,7 @@ export interface DiskAddon {
   };
   readonly SharedDisks: new (files: readonly SharedFile[], side: SharedDisksSide) => SharedDisks;
   createSparseRegion(pageCount: number): NativeRegion;
-  dropPages(region: Region, pages: PageSet): void;
+  dropPages(region: Region, pages: PageSet, done: Answer<void>): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
   readPieces(fd: number, offsets: readonly number[], bytes: number, done: Answer<Buffer>): void;
 }
@@ -58,6 +53,8 @@ export const DISK_SECRET_BYTES = 24;
 export interface DiskSurvey {
   readonly secret: Uint8Array;
   readonly hashes: Region;
+  /** The pages of `hashes` that are not zeros. */
+  readonly filled: PageSet;
 }
 
 /**
@@ -101,30 +98,25 @@ export class DiskImage {
   }
 
   /**
-   * Reads pages of the image to compute their {@link digests}. No transfer may write meanwhile.
-   * With `survey`, each page's hash is also written to `hashes`, and `filled` gains the pages of
-   * `hashes` that are not zero.
+   * Reads pages of the image to compute their {@link digests}, and skips its holes. No transfer may
+   * write meanwhile. Resolves with the number of pages done: it stops after about 32 MiB of data, at
+   * the end of a page of hashes. With `survey`, each page's hash is also stored there.
    */
-  scan(
-    firstPage: number,
-    pageCount: number,
-    survey: (DiskSurvey & { readonly filled: PageSet }) | null = null,
-  ): Promise<void> {
-    const filled = survey?.filled ?? null;
-    return answered((done) => this.#handle.scan(firstPage, pageCount, survey, filled, done));
+  scan(firstPage: number, pageCount: number, survey: DiskSurvey | null = null): Promise<number> {
+    return answered((done) => this.#handle.scan(firstPage, pageCount, survey, done));
   }
 
   /**
-   * Returns a digest of `PAGE_DIGEST_BYTES` for each page, as it was last scanned or written. Any
-   * other page counts as zeros. This also works after `close`.
+   * The digests of pages as they were last scanned or written. Any other page counts as zeros. Ends
+   * early after about 32 MiB of data. This also works after `close`.
    */
-  digests(firstPage: number, pageCount: number): Uint8Array {
-    return this.#handle.digests(firstPage, pageCount);
+  async digests(firstPage: number, pageCount: number): Promise<Digests> {
+    return runsOf(await answered((done) => this.#handle.digests(firstPage, pageCount, done)));
   }
 
   /** Frees the memory of the digests. */
-  forgetDigests(): void {
-    this.#handle.forgetDigests();
+  forgetDigests(): Promise<void> {
+    return answered((done) => this.#handle.forgetDigests(done));
   }
 
   flush(): Promise<void> {
@@ -167,7 +159,7 @@ export function openSharedDisks(files: readonly SharedFile[], side: SharedDisksS
 export interface WantedPages {
   /** Selects the pages that this dirty bitmap of QEMU's NBD export marks. */
   readonly bitmap?: string;
-  /** Selects the pages whose hashes differ from these hashes of the destination's image. */
+  /** Selects the pages whose hashes differ from the destination's, which are freed as they are used. */
   readonly survey?: DiskSurvey;
   /** An index to which every page that is read is added, whether selected or not. */
   readonly contents?: DiskContents;
@@ -207,9 +199,9 @@ export function createSparseRegion(pageCount: number): NativeRegion {
   return coded(() => addon.createSparseRegion(pageCount));
 }
 
-/** Frees the memory of these pages. */
-export function dropPages(region: Region, pages: PageSet): void {
-  coded(() => addon.dropPages(region, pages));
+/** Frees the memory of these pages. The set must not change meanwhile. */
+export function dropPages(region: Region, pages: PageSet): Promise<void> {
+  return answered((done) => addon.dropPages(region, pages, done));
 }
 
 /** The size of a file or a device, and whether a process holds a lock there, as every QEMU does on its images. */
@@ -219,7 +211,7 @@ export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
 
 /**
  * Reads `bytes` at each offset, or up to the end of the file, and joins the pieces. All reads are one
- * job of the thread pool, whereas `node:fs` would return to the event loop after each.
+ * job of one thread, whereas `node:fs` would return to the event loop after each.
  */
 export function readPieces(fd: number, offsets: readonly number[], bytes: number): Promise<Buffer> {
   return answered((done) => addon.readPieces(fd, offsets, bytes, done));
@@ -227,10 +219,11 @@ export function readPieces(fd: number, offsets: readonly number[], bytes: number
 
 function answered<T>(ask: (done: Answer<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
-    ask((cause, value) => {
+    const done: Answer<T> = (cause, value) => {
       if (cause === null) return resolve(value as T);
       const { message, errno = 'EIO' } = cause;
       reject(new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno }));
-    });
+    };
+    coded(() => ask(done));
   });
 }

@@ -270,7 +270,8 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
   fence(done: Completion<void>): void;
   /**
    * Computes digests from the frozen memory itself, never from send buffers. A page that the guest
-   * has discarded gets a digest of all ones.
+   * has discarded gets a digest of all ones. The answer for a disk may end early, after one page
+   * at least.
    */
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
   /**
@@ -360,7 +361,7 @@ export interface IncomingGuest {
   loaded(done: Completion<void>): void;
   /**
    * Digests of the pages as they arrived. What the hypervisor itself writes to memory while
-   * it loads the devices does not count.
+   * it loads the devices does not count. The answer for a disk may end early.
    */
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
   /**

@@ -23,6 +23,7 @@ import { MIB, testQemu } from './images.ts';
 
 export interface Copy {
   readonly sender: DiskSender;
+  readonly writer: DiskWriter;
   run(task: CopyTask): Promise<void>;
   survey(): Promise<void>;
   close(): Promise<void>;
@@ -77,6 +78,7 @@ export class CopySource {
     const sender = new DiskSender({ ...outgoing, monitor: process, clock, lane, reader });
     return {
       sender,
+      writer,
       run: (task) => promised((done) => sender.run(task, done)),
       survey: async () => {
         if (offer.isSurveyed)

@@ -110,7 +110,7 @@ test("a process's private memory is digested, and its discarded pages are marked
 
   const dropped = createPageSet(PAGES);
   dropped.add(70);
-  dropPages(region, dropped);
+  await dropPages(region, dropped);
   const marked = await scanDigests({ ...memory, marksDiscarded: true }, 0, PAGES, DIGEST_KEY);
   const digests = [...new BigInt64Array(listDigests(marked).buffer).entries()];
   const kept = digests.filter(([, digest]) => digest !== -1n).map(([page]) => page);

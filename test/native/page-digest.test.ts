@@ -12,6 +12,7 @@ import {
   fillRegion,
   pageKernels,
 } from '../../src/native.ts';
+import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
 import { changed, changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
 
@@ -93,7 +94,7 @@ test('the digests of a disk image show a change that keeps the CRC', async (t) =
     const image = new DiskImage(file.sizeBytes, DIGEST_KEY, file.fd);
     await image.scan(0, PAGES);
     await image.close({ flushes: false });
-    return new Uint8Array(image.digests(0, PAGES));
+    return listDigests(await image.digests(0, PAGES));
   };
   await fc.assert(
     fc.asyncProperty(fc.nat(PAGES - 1), hiddenChanges, async (page, change) => {

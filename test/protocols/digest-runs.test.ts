@@ -13,7 +13,7 @@ import {
   pagesIn,
   takeRun,
 } from '../../src/protocols/migration/digest-runs.ts';
-import { DIGEST_BLOCK_PAGES, DIGEST_PIECE_PAGES } from '../../src/protocols/migration/types.ts';
+import { DIGEST_BLOCK_PAGES } from '../../src/protocols/migration/types.ts';
 
 const PAGES = 40;
 /** Digests that differ in one byte only, in either half. */
@@ -85,10 +85,8 @@ test('a malformed or oversized block is refused', () => {
     { digests: new Uint8Array(7) },
     { equalPages: 2 },
     { digests: new Uint8Array(16), equalPages: 2 },
-    { digests: one, equalPages: 2 ** 32 - 1 },
     { digests: one, runs: [{}] },
     { digests: full, runs: [{ digests: one }] },
-    { digests: one, runs: [{ digests: one, equalPages: DIGEST_PIECE_PAGES }] },
   ])
     assert.match(String(decodeDigests(block)), /^a list of memory checksums/);
 });

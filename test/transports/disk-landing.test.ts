@@ -61,7 +61,7 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
   );
   const image = new DiskImage(sizeBytes, null, fd);
   await image.scan(0, PAGES);
-  const found = image.digests(0, PAGES - 1);
+  const found = listDigests(await image.digests(0, PAGES - 1));
   assert.ok(sent.subarray(0, (PAGES - 1) * 8).equals(found), 'the file holds what landed');
   assert.equal(readFileSync(path).length, sizeBytes);
   assert.ok(statSync(path).blocks * 512 <= 2.5 * MIB, 'every second page is a hole');

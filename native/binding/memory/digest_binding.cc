@@ -1,13 +1,11 @@
 #include "binding/memory/digest_binding.h"
 
-#include <pthread.h>
-
-#include <optional>
-#include <thread>
+#include <memory>
 
 #include "binding/memory/digest_key.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
+#include "binding/own_thread.h"
 #include "memory/digest_scan.h"
 
 namespace dwcp {
@@ -33,57 +31,6 @@ uint64_t AddressOf(const Napi::Value& value) {
   return value.As<Napi::BigInt>().Uint64Value(&lossless);
 }
 
-Napi::Value ToJavaScript(Napi::Env env, const DigestRuns& folded) {
-  Napi::Uint32Array counts = Napi::Uint32Array::New(env, 2 * folded.runs.size());
-  for (size_t i = 0; i < folded.runs.size(); i++) {
-    counts[2 * i] = folded.runs[i].page_count;
-    counts[2 * i + 1] = folded.runs[i].digest_count;
-  }
-  Napi::Object result = Napi::Object::New(env);
-  result.Set("counts", counts);
-  result.Set("digests",
-             Napi::Buffer<PageDigest>::Copy(env, folded.digests.data(), folded.digests.size()));
-  return result;
-}
-
-// A scan has a thread of its own. On libuv's pool, a few of them would hold up the writes of the
-// log, and hanging storage would hold up a paused VM.
-struct RunningScan {
-  DigestScan scan;
-  DigestRuns result;
-  std::optional<std::system_error> error;
-  std::thread thread;
-};
-
-void Start(Napi::Env env, DigestScan scan, const Napi::Function& done) {
-  auto* running = new RunningScan{std::move(scan), {}, {}, {}};
-  const auto answer = Napi::ThreadSafeFunction::New(env, done, "dwcp digests", 0, 1, [=](auto) {
-    if (running->thread.joinable()) running->thread.join();
-    delete running;
-  });
-  const auto work = [running, answer] {
-    pthread_setname_np(pthread_self(), "dwcp-digests");
-    try {
-      running->result = ScanDigests(running->scan);
-    } catch (const std::system_error& error) {
-      running->error = error;
-    }
-    // Once the caller has the answer, its own reference to the region is the last.
-    running->scan.region.reset();
-    const napi_status status = answer.BlockingCall([running](Napi::Env env, Napi::Function done) {
-      if (running->error) return (void)done.Call({NativeError(env, *running->error).Value()});
-      done.Call({env.Null(), ToJavaScript(env, running->result)});
-    });
-    if (status == napi_ok) answer.Release();
-  };
-  try {
-    running->thread = std::thread(work);
-  } catch (const std::system_error& error) {
-    answer.Release();
-    throw NativeError(env, error);
-  }
-}
-
 // JavaScript function scanDigests({region?, pid?, address?, marksDiscarded?}, firstPage, pageCount,
 // key, done). DigestScan explains the fields.
 void Scan(const Napi::CallbackInfo& info) {
@@ -99,7 +46,10 @@ void Scan(const Napi::CallbackInfo& info) {
   }
   scan.first_page = range.first;
   scan.page_count = range.count;
-  Start(info.Env(), std::move(scan), info[4].As<Napi::Function>());
+  const auto runs = std::make_shared<DigestRuns>();
+  RunOnOwnThread(
+      "dwcp-digests", info[4], [scan = std::move(scan), runs] { *runs = ScanDigests(scan); },
+      [runs](Napi::Env env) { return ToJavaScript(env, *runs); });
 }
 
 // JavaScript function readDigestTable(table, firstPage, pageCount).
@@ -117,6 +67,19 @@ void Probe(const Napi::CallbackInfo& info) {
 }
 
 }  // namespace
+
+Napi::Value ToJavaScript(Napi::Env env, const DigestRuns& folded) {
+  Napi::Uint32Array counts = Napi::Uint32Array::New(env, 2 * folded.runs.size());
+  for (size_t i = 0; i < folded.runs.size(); i++) {
+    counts[2 * i] = folded.runs[i].page_count;
+    counts[2 * i + 1] = folded.runs[i].digest_count;
+  }
+  Napi::Object result = Napi::Object::New(env);
+  result.Set("counts", counts);
+  result.Set("digests",
+             Napi::Buffer<PageDigest>::Copy(env, folded.digests.data(), folded.digests.size()));
+  return result;
+}
 
 Napi::Value WrapDigestTable(Napi::Env env, PageDigests digests) {
   // Otherwise the garbage collector would see no reason to free a large table.

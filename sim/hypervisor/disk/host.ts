@@ -2,6 +2,7 @@
 
 import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
 import type { Target } from '../../../src/ports/vmm/disk-images.ts';
+import { foldedRun } from '../../../src/protocols/migration/digest-runs.ts';
 import { pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
@@ -26,7 +27,9 @@ export function simDiskHost(guests: HostGuests): DiskHost {
     openSourceImage: ({ file }, digestKey) => ({
       digests: (firstPage, pageCount, done) =>
         guests.answer(done, () => {
-          return attempt(() => existing(storage, file).digests(firstPage, pageCount, digestKey));
+          return attempt(() => [
+            foldedRun(existing(storage, file).digests(firstPage, pageCount, digestKey)),
+          ]);
         }),
       close: (done) => guests.answer(done, () => succeeded(undefined)),
     }),

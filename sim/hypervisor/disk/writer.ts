@@ -1,8 +1,9 @@
 /** Writes the incoming blocks of one disk to a simulated image. */
 
 import { DISK_SECRET_BYTES } from '../../../src/native.ts';
-import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
+import { type DigestKey, type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import type { Closable, DiskWriter, Lane } from '../../../src/ports/vmm/disk-host.ts';
+import { listedRun } from '../../../src/protocols/migration/digest-runs.ts';
 import {
   type Completion,
   type DwcpError,
@@ -72,9 +73,10 @@ export class SimDiskWriter implements DiskWriter {
     });
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const all = this.#digests ?? this.#image.digests(0, this.#image.pageCount, this.#digestKey);
     const at = firstPage * PAGE_DIGEST_BYTES;
-    this.#guests.answer(done, () => succeeded(all.slice(at, at + pageCount * PAGE_DIGEST_BYTES)));
+    const run = listedRun(all.slice(at, at + pageCount * PAGE_DIGEST_BYTES));
+    this.#guests.answer(done, () => succeeded([run]));
   }
 }

@@ -17,6 +17,7 @@ import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
 import { hasHadIdentity } from '../../protocols/recovery/record.ts';
+import { LARGE_DISKS } from '../../protocols/vmm/disks/terms.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
@@ -314,7 +315,10 @@ function spawnActors(
   };
   const transport = spawnLinks(host, {
     ...linksOptions(options, parts, peers),
-    features: [...protocols.flatMap(({ feature }) => feature ?? []), ...(volumes ? [VOLUMES] : [])],
+    features: [
+      ...protocols.flatMap(({ feature }) => feature ?? []),
+      ...(volumes ? [VOLUMES, LARGE_DISKS] : []),
+    ],
     report,
     guard,
     onListening,

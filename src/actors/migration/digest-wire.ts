@@ -1,8 +1,8 @@
 /** The page digests of a `DigestBlock` on the wire. Older releases know only its first run. */
 import type { dwcp } from '#wire';
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
-import { isRepeat, pagesIn } from '../../protocols/migration/digest-runs.ts';
-import { DIGEST_BLOCK_PAGES, DIGEST_PIECE_PAGES } from '../../protocols/migration/types.ts';
+import { isRepeat } from '../../protocols/migration/digest-runs.ts';
+import { DIGEST_BLOCK_PAGES } from '../../protocols/migration/types.ts';
 
 type WireDigests = Pick<dwcp.IDigestBlock, 'digests' | 'equalPages' | 'runs'>;
 
@@ -14,7 +14,7 @@ export function encodeDigests(digests: Digests): WireDigests {
   return { ...first, runs };
 }
 
-/** Returns what is wrong instead, if the block is malformed or too large. */
+/** Returns what is wrong instead, if the block is malformed or has too many digests. */
 export function decodeDigests(block: WireDigests): Digests | string {
   const runs: DigestRun[] = [];
   let allBytes = 0;
@@ -27,6 +27,5 @@ export function decodeDigests(block: WireDigests): Digests | string {
       return `a list of memory checksums of ${allBytes} bytes`;
     runs.push({ pageCount: equalPages || count, bytes });
   }
-  const pages = pagesIn(runs);
-  return pages <= DIGEST_PIECE_PAGES ? runs : `a list of memory checksums for ${pages} pages`;
+  return runs;
 }

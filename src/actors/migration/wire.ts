@@ -62,11 +62,13 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
       return { prepareRequest: encodeTerms(message.terms) };
     }
     case 'prepareReply': {
-      const { outcome, usesDigestKey = false, takesDigestRuns = null, canRecheck = null } = message;
+      const { outcome, usesDigestKey = false, canRecheck = null } = message;
+      const { takesDigestRuns = null, takesDiskRuns = null } = message;
+      const runs = { takesDigestRuns, takesDiskRuns };
       if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
       const endpointJson = JSON.stringify(outcome.value);
       return {
-        prepareReply: { migrationId, endpointJson, usesDigestKey, takesDigestRuns, canRecheck },
+        prepareReply: { migrationId, endpointJson, usesDigestKey, ...runs, canRecheck },
       };
     }
     case 'recheck':
@@ -321,7 +323,10 @@ function decodeReply(reply: dwcp.IPrepareReply): MigrationMessage {
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
   const keyed = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
   const held = reply.canRecheck ? ({ canRecheck: true } as const) : {};
-  const runs = reply.takesDigestRuns ? ({ takesDigestRuns: true } as const) : {};
+  const runs = {
+    ...(reply.takesDigestRuns && ({ takesDigestRuns: true } as const)),
+    ...(reply.takesDiskRuns && ({ takesDiskRuns: true } as const)),
+  };
   return { type: 'prepareReply', outcome: succeeded(endpoint), ...keyed, ...runs, ...held };
 }
 

@@ -8,6 +8,7 @@ import type { Guest, GuestDescription, MigrationRequestOptions } from '../../por
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { VolumeHost } from '../../ports/volumes.ts';
+import { refuseTooLargeFor } from '../../protocols/vmm/disks/terms.ts';
 import { wrongVolume } from '../../protocols/volumes/boot.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
@@ -103,6 +104,7 @@ export class HostVolumes {
   ): Steps<GuestDescription> {
     const { to } = wishes;
     const description = yield* describeWithVolumes(this.#route(to), guest, wishes);
+    refuseTooLargeFor(to, this.#parts.links.featuresOf(to), description.disks ?? []);
     if (!wishes.overwriteDisks) return description;
     const { self, view } = this.#parts;
     const migration = { vm: description.name, to, hosts: [self, ...view.links.keys()] };

@@ -4,7 +4,7 @@
  */
 
 import type { Completion, DwcpError } from '../../util/errors.ts';
-import type { DigestKey } from '../memory.ts';
+import type { DigestKey, Digests } from '../memory.ts';
 import type { BulkLink, PageSendCounters, PageSendOptions } from '../transport.ts';
 import type { VolumeHost } from '../volumes.ts';
 import type { ImageStore, Target } from './disk-images.ts';
@@ -101,8 +101,11 @@ export interface DiskReader extends Closable {
 }
 
 export interface SourceImage {
-  /** Reads the image itself, so that the digests reveal a block that was never sent. */
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
+  /**
+   * Reads the image itself, so that the digests reveal a block that was never sent. The answer ends
+   * early after a bounded amount of data; holes do not count.
+   */
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
   /** Closes the image. Never fails. */
   close(done: Completion<void>): void;
 }
@@ -129,7 +132,8 @@ export interface DiskWriter {
   close(done: Completion<void>): void;
   /**
    * Returns digests of the image as it was at `close`, before the guest could write to it. The
-   * stored digests are freed once those of the last page have been requested.
+   * stored digests are freed once those of the last page have been returned. The answer may end
+   * early, as that of a `SourceImage`.
    */
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void;
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
 }

@@ -10,9 +10,18 @@ export function pagesIn(digests: Digests): number {
   return digests.reduce((sum, { pageCount }) => sum + pageCount, 0);
 }
 
-/** Fails a read of digests that lacks pages, as when only a part of the VM's memory can be read. */
-export function forAllPages(read: Outcome<Digests>, pageCount: number): Outcome<Digests> {
-  if (!read.ok || pagesIn(read.value) === pageCount) return read;
+/**
+ * Fails a read of digests that lacks pages, as when only a part of the VM's memory can be read. The
+ * read of a disk may end early, because only the reader knows how many of the pages are holes.
+ */
+export function checkRead(
+  read: Outcome<Digests>,
+  pageCount: number,
+  isDisk: boolean,
+): Outcome<Digests> {
+  if (!read.ok) return read;
+  const found = pagesIn(read.value);
+  if (found <= pageCount && found >= (isDisk ? 1 : pageCount)) return read;
   return failed(
     new DwcpError(
       'ERR_DWCP_UNSUPPORTED',
@@ -70,6 +79,17 @@ export function takeRun(runs: DigestRun[], pagesMax: number): DigestRun {
     : [bytes.subarray(0, cut), bytes.subarray(cut)];
   runs[0] = { pageCount: run.pageCount - pagesMax, bytes: tail };
   return { pageCount: pagesMax, bytes: head };
+}
+
+/** Removes up to `pagesMax` pages from the start of `runs`, and returns them. */
+export function takePages(runs: DigestRun[], pagesMax: number): Digests {
+  const taken: DigestRun[] = [];
+  for (let room = pagesMax; room > 0 && runs.length > 0; ) {
+    const run = takeRun(runs, room);
+    taken.push(run);
+    room -= run.pageCount;
+  }
+  return taken;
 }
 
 /**

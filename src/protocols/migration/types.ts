@@ -29,7 +29,7 @@ export type VerifyMode = 'after' | 'strict' | 'off';
  * `takesDigestRuns` takes no more pages than that either.
  */
 export const DIGEST_BLOCK_PAGES = 8192;
-/** The most pages that a host digests at a time, and that the runs of a block may cover: 512 MiB. */
+/** The most pages of memory that a host digests at a time, and that a block may cover: 512 MiB. */
 export const DIGEST_PIECE_PAGES = 131_072;
 /**
  * The limit on unanswered digest blocks, so that a slow destination never fills the control
@@ -102,6 +102,7 @@ export type MigrationMessage =
        * repeat only for a disk.
        */
       readonly takesDigestRuns?: true;
+      readonly takesDiskRuns?: true;
       /** The destination of a held migration answers `recheck`. An older release does not. */
       readonly canRecheck?: true;
     }

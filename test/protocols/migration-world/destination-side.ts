@@ -158,6 +158,11 @@ export class DestinationSide {
         });
       case 'digests': {
         const { firstPage, pageCount } = effect;
+        const scripted = this.#options.digestsOf?.('destination', firstPage, pageCount);
+        if (scripted)
+          return later('digests', () =>
+            step({ type: 'digests', firstPage, outcome: succeeded(scripted) }),
+          );
         const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
         const damaged = (this.#options.damagedPage ?? -1) - firstPage;
         if (damaged >= 0 && damaged < pageCount) digests[damaged * PAGE_DIGEST_BYTES] = 1;

@@ -7,6 +7,7 @@ import type {
   GuestReference,
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
+import type { Digests } from '../../../src/ports/memory.ts';
 import type { MigrateOptions } from '../../../src/ports/move.ts';
 import type { DestinationEffect } from '../../../src/protocols/migration/destination.ts';
 import type { LadderHelp } from '../../../src/protocols/migration/ladder.ts';
@@ -36,6 +37,12 @@ export interface WorldOptions {
   readonly disks?: readonly DiskDescription[];
   /** The number of a page that arrives corrupted. Disk pages are numbered after the memory's. */
   readonly damagedPage?: number;
+  /** What each host reads for verification, instead of zeros. */
+  readonly digestsOf?: (
+    side: 'source' | 'destination',
+    firstPage: number,
+    pageCount: number,
+  ) => Digests;
   /** The destination answers while its process starts. The test then gives it `incomingStarted`. */
   readonly isStarting?: boolean;
   /** The destination receives the whole guest, but cannot run it. */

@@ -184,7 +184,11 @@ export class SourceSide {
         });
       case 'digests': {
         const { firstPage, pageCount } = effect;
-        const outcome = succeeded([{ pageCount, bytes: new Uint8Array(PAGE_DIGEST_BYTES) }]);
+        const outcome = succeeded(
+          this.#options.digestsOf?.('source', firstPage, pageCount) ?? [
+            { pageCount, bytes: new Uint8Array(PAGE_DIGEST_BYTES) },
+          ],
+        );
         return later('digests', () => this.step({ type: 'digests', firstPage, outcome }));
       }
       case 'abortGuest':

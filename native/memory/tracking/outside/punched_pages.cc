@@ -49,7 +49,7 @@ uint8_t* MapFile(int fd, uint64_t size_bytes) {
 
 }  // namespace
 
-void PunchedPages::Unmap::operator()(uint8_t* data) const { UnmapFileSoon(data, size_bytes); }
+void PunchedPages::Unmap::operator()(uint8_t* data) const { UnmapSoon(data, size_bytes); }
 
 PunchedPages::PunchedPages(int fd, uint64_t size_bytes)
     : file_(fcntl(fd, F_DUPFD_CLOEXEC, 0), "dup of a RAM file"),

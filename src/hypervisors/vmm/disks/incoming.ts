@@ -17,7 +17,6 @@ import type { Closable, DiskHost, DiskWriter } from '../../../ports/vmm/disk-hos
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import type { DiskOffer } from '../../../ports/vmm/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { listedRun } from '../../../protocols/migration/digest-runs.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {
@@ -166,9 +165,7 @@ export class IncomingWithDisks implements IncomingGuest {
     if (disk === undefined || stretch === undefined)
       return memory.digests(firstPage, pageCount, done);
     if (firstPage + pageCount <= stretch.endPage) {
-      return disk.writer.digests(firstPage - stretch.firstPage, pageCount, (read) =>
-        done(read.ok ? succeeded([listedRun(read.value)]) : read),
-      );
+      return disk.writer.digests(firstPage - stretch.firstPage, pageCount, done);
     }
     const error = protocolViolation(
       'the source sent an invalid message: a list of checksums that spans more than one disk',

@@ -15,7 +15,6 @@ import type {
 import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, SourceImage } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { foldedRun } from '../../../protocols/migration/digest-runs.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {
   OutgoingDisks,
@@ -117,9 +116,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     if (sender === undefined) return memory.digests(firstPage, pageCount, done);
     const image = this.#images.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
     this.#images.set(sender, image);
-    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, (read) =>
-      done(read.ok ? succeeded([foldedRun(read.value)]) : read),
-    );
+    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, done);
   }
 
   abort(done: Completion<void>): void {

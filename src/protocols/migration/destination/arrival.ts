@@ -54,7 +54,8 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   const { attempt } = state;
   const reply = succeeded(attempt === 0 ? endpoint : { ...endpoint, attempt });
   const held = terms?.isHeld && ({ canRecheck: true } as const);
-  state.send({ type: 'prepareReply', outcome: reply, takesDigestRuns: true, ...keyed, ...held });
+  const runs = { takesDigestRuns: true, takesDiskRuns: true } as const;
+  state.send({ type: 'prepareReply', outcome: reply, ...runs, ...keyed, ...held });
 }
 
 /** The process that was still starting at `prepared` now waits for the VM's state. */

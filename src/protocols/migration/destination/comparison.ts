@@ -4,8 +4,9 @@
 
 import type { Digests } from '../../../ports/memory.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { forAllPages, forEachDifference, pagesIn } from '../digest-runs.ts';
+import { checkRead, forEachDifference, pagesIn, takePages } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
+import { memoryPagesOf } from '../page-space.ts';
 import { DIGEST_PIECE_PAGES } from '../types.ts';
 import { fail } from './discard.ts';
 import { awaitComparison, comparisonOver } from './settlement.ts';
@@ -20,7 +21,7 @@ export function takeBlock(state: DestinationState, block: DigestBlock): void {
   const fits =
     Number.isInteger(pages) &&
     pages > 0 &&
-    pages <= DIGEST_PIECE_PAGES &&
+    (pages <= DIGEST_PIECE_PAGES || isOfDisk(state, block)) &&
     block.firstPage === state.nextBlockPage &&
     block.firstPage + pages <= state.pageCount;
   if (!fits) {
@@ -30,6 +31,10 @@ export function takeBlock(state: DestinationState, block: DigestBlock): void {
   state.nextBlockPage += pages;
   state.blocks.push(block);
   nextComparison(state);
+}
+
+function isOfDisk({ terms }: DestinationState, { firstPage }: DigestBlock): boolean {
+  return terms !== null && firstPage >= memoryPagesOf(terms);
 }
 
 function nextComparison(state: DestinationState): void {
@@ -43,17 +48,24 @@ export function compare(state: DestinationState, firstPage: number, read: Outcom
   state.isComparing = false;
   const block = state.blocks.shift();
   if (block === undefined || block.firstPage !== firstPage) return;
-  const outcome = forAllPages(read, pagesIn(block.digests));
+  const outcome = checkRead(read, pagesIn(block.digests), isOfDisk(state, block));
   if (!outcome.ok) return digestFault(state, outcome.error);
   const isKeyed = state.terms?.digestKey !== undefined;
   const { firstDifferent } = state;
-  forEachDifference(block.digests, outcome.value, (index, pageCount, theirs) => {
+  const rest = [...block.digests];
+  const pagesRead = pagesIn(outcome.value);
+  forEachDifference(takePages(rest, pagesRead), outcome.value, (index, pageCount, theirs) => {
     if (isKeyed && isGivenUp(theirs)) return;
     state.differentPages += pageCount;
     for (let at = 0; at < pageCount && firstDifferent.length < FIRST_DIFFERENT_MAX; at += 1)
       firstDifferent.push(firstPage + index + at);
   });
-  state.comparedPages += pagesIn(block.digests);
+  state.comparedPages += pagesRead;
+  // The image has more data than the source's, and so was read only in part.
+  if (rest.length > 0) {
+    state.blocks.unshift({ ...block, firstPage: firstPage + pagesRead, digests: rest });
+    return nextComparison(state);
+  }
   state.send({
     type: 'verifyResult',
     comparedPages: state.comparedPages,

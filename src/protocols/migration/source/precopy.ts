@@ -81,6 +81,7 @@ export function prepared(
     outcome,
     usesDigestKey,
     takesDigestRuns,
+    takesDiskRuns,
     canRecheck,
   }: MigrationMessage & { type: 'prepareReply' },
 ): void {
@@ -94,6 +95,7 @@ export function prepared(
   state.isPeerStarting = outcome.value['isStarting'] === true;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
   state.sendsDigestRuns = takesDigestRuns === true;
+  state.sendsDiskRuns = takesDiskRuns === true;
   if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));
   noteOutgoing(state);
   state.busy = 'openOutgoing';

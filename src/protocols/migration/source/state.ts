@@ -213,6 +213,7 @@ export class SourceState {
 
   // Verification
   sendsDigestRuns = false;
+  sendsDiskRuns = false;
   nextDigestPage = 0;
   /** What is digested but not sent yet, piece by piece. */
   readonly unsentPieces: DigestRun[][] = [];

@@ -6,7 +6,7 @@
 
 import type { Digests } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { forAllPages } from '../digest-runs.ts';
+import { checkRead, pagesIn } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
 import { stretchAt } from '../page-space.ts';
 import type { MigrationMessage } from '../types.ts';
@@ -102,10 +102,10 @@ export function digested(state: SourceState, firstPage: number, read: Outcome<Di
   state.busy = null;
   if (state.wantAbort !== null) return abortNow(state);
   if (!isComparing(state)) return destroySourceWhenIdle(state);
-  const pageCount = pieceAt(state, firstPage);
-  const outcome = forAllPages(read, pageCount);
+  const isDisk = stretchAt(state.stretches, firstPage) > 0;
+  const outcome = checkRead(read, pieceAt(state, firstPage), isDisk);
   if (!outcome.ok) return verificationFailed(state, outcome.error);
-  state.nextDigestPage = firstPage + pageCount;
+  state.nextDigestPage = firstPage + pagesIn(outcome.value);
   state.unsentPieces.push([...outcome.value]);
   nextDigests(state);
 }

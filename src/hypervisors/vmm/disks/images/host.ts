@@ -60,15 +60,14 @@ function sourceImage(opening: Promise<OpenImage>): SourceImage {
     digests: (firstPage, pageCount, done) =>
       complete(async () => {
         const { image } = await opening;
-        await image.scan(firstPage, pageCount);
-        return image.digests(firstPage, pageCount);
+        return image.digests(firstPage, await image.scan(firstPage, pageCount));
       }, done),
     close: (done) =>
       complete(
         async () => {
           const { image, close } = await opening;
           await close();
-          image.forgetDigests();
+          await image.forgetDigests();
         },
         () => done(succeeded(undefined)),
       ),

@@ -12,6 +12,8 @@ import {
 import type { PageSendCounters, PageSender, SendEvent } from '../../../../ports/transport.ts';
 import type { Lane } from '../../../../ports/vmm/disk-host.ts';
 import { DwcpError } from '../../../../util/errors.ts';
+import { formatBytes } from '../../../../util/units.ts';
+import { PAGE_BYTES } from '../../memory.ts';
 
 const BATCHES_MAX = 4;
 
@@ -21,12 +23,14 @@ export class PageBatches {
   readonly #sender: PageSender;
   /** Batches in flight, oldest first. No page is in two batches. */
   readonly #underWay: NativePageSet[] = [];
+  /** Resolves once the memory of all finished batches is freed. */
+  #dropped: Promise<void> = Promise.resolve();
   #wake: () => void = () => {};
   #error: DwcpError | null = null;
 
   constructor({ link, ...name }: Lane, pageCount: number) {
     this.#pageCount = pageCount;
-    this.region = createSparseRegion(pageCount);
+    this.region = reserve(pageCount);
     this.#sender = link.sendPages({ ...name, region: this.region }, (event) => this.#sent(event));
   }
 
@@ -40,6 +44,9 @@ export class PageBatches {
    */
   async begin(): Promise<NativePageSet> {
     await this.#atMost(BATCHES_MAX - 1);
+    // A new pass may read pages of the last one, which a late drop would turn into zeros.
+    await this.#dropped;
+    this.check();
     return createPageSet(this.#pageCount);
   }
 
@@ -48,6 +55,15 @@ export class PageBatches {
     if (pages.size() === 0) return;
     this.#underWay.push(pages);
     this.#sender.send(pages);
+  }
+
+  /** Frees the memory of a batch that is not in flight. */
+  drop(pages: NativePageSet): void {
+    this.#dropped = this.#dropped
+      .then(() => (this.#error === null ? dropPages(this.region, pages) : undefined))
+      .catch((error: unknown) => {
+        this.#error ??= error as DwcpError;
+      });
   }
 
   landed(): Promise<void> {
@@ -75,7 +91,7 @@ export class PageBatches {
   #sent(event: SendEvent): void {
     if (event.type === 'failed') this.#error ??= event.error;
     const landed = this.#error === null ? this.#underWay.shift() : undefined;
-    if (landed !== undefined) dropPages(this.region, landed);
+    if (landed !== undefined) this.drop(landed);
     this.#wake();
   }
 
@@ -85,5 +101,18 @@ export class PageBatches {
         this.#wake = wake;
       });
     }
+  }
+}
+
+function reserve(pageCount: number): NativeRegion {
+  try {
+    return createSparseRegion(pageCount);
+  } catch (cause) {
+    if (!(cause instanceof DwcpError) || cause.errno !== 'ENOMEM') throw cause;
+    const what = `the agent has no address space left to copy a disk of ${formatBytes(pageCount * PAGE_BYTES)}: the disks that one host sends at a time may add up to about 48 TiB`;
+    throw new DwcpError('ERR_DWCP_LIMIT', what, {
+      cause,
+      hint: 'Wait for other migrations, or share a disk: --disk NAME=shared. The limit is far lower with vm.overcommit_memory=2 or a limit on the address space.',
+    });
   }
 }

@@ -2,7 +2,6 @@
 import {
   type DiskContents,
   type DiskSurvey,
-  dropPages,
   indexDisk,
   type NativeDiskReader,
   type NativePageSet,
@@ -11,14 +10,16 @@ import {
 import type { PageSendCounters } from '../../../../ports/transport.ts';
 import type { DiskReader, Lane, WantedBlocks } from '../../../../ports/vmm/disk-host.ts';
 import type { OutgoingDisk } from '../../../../ports/vmm/disk-terms.ts';
-import { pagesOf } from '../../../../protocols/vmm/disks/terms.ts';
+import { BLOCK_BYTES, pagesOf } from '../../../../protocols/vmm/disks/terms.ts';
 import { type Completion, DwcpError } from '../../../../util/errors.ts';
 import { complete } from '../../../../util/promised.ts';
 import { PageBatches } from './page-batches.ts';
 import { SurveyReceiver } from './survey.ts';
 
-/** The bytes read per batch. A larger disk gets larger batches, which keep a long link busy. */
-const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perDiskByte: 1 / 4096 };
+/** The bytes read per batch. More data gets larger batches, which keep a long link busy. */
+const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
+/** The data that the index has room for. A compressed image holds more than the space it uses. */
+const INDEXED_BYTES = { min: 2 ** 30, perUsedByte: 4 };
 
 export class NbdReader implements DiskReader {
   sentPages = 0;
@@ -39,7 +40,9 @@ export class NbdReader implements DiskReader {
     this.#lane = lane;
     this.#socketPath = socketPath;
     this.#secret = Buffer.from(offer.secret, 'hex');
-    this.#contents = indexDisk(this.#secret, pagesOf(disk));
+    const dataBytes = Math.max(INDEXED_BYTES.min, disk.usedBytes * INDEXED_BYTES.perUsedByte);
+    const indexedPages = Math.min(pagesOf(disk), Math.ceil(dataBytes / BLOCK_BYTES));
+    this.#contents = indexDisk(this.#secret, indexedPages);
     this.#batches = new PageBatches(lane, pagesOf(disk));
     try {
       this.#surveyReceiver = offer.isSurveyed ? new SurveyReceiver(lane, pagesOf(disk)) : null;
@@ -52,7 +55,7 @@ export class NbdReader implements DiskReader {
   awaitSurvey(done: Completion<void>): void {
     complete(async () => {
       const hashes = await this.#surveyReceiver?.whole();
-      if (hashes !== undefined) this.#survey = { secret: this.#secret, hashes };
+      if (hashes !== undefined) this.#survey = { secret: this.#secret, ...hashes };
     }, done);
   }
 
@@ -88,9 +91,9 @@ export class NbdReader implements DiskReader {
   async #read(exportName: string, wanted: WantedBlocks): Promise<void> {
     this.#batches.check();
     const { region } = this.#batches;
-    const { min, max, perDiskByte } = BATCH_BYTES;
-    const { sizeBytes } = this.#outgoing.disk;
-    const batchBytes = Math.min(max, Math.max(min, Math.floor(sizeBytes * perDiskByte)));
+    const { min, max, perUsedByte } = BATCH_BYTES;
+    const { usedBytes } = this.#outgoing.disk;
+    const batchBytes = Math.min(max, Math.max(min, Math.floor(usedBytes * perUsedByte)));
     const survey = wanted.kind === 'different' && this.#survey ? { survey: this.#survey } : {};
     const pages =
       wanted.kind === 'dirty' ? { bitmap: wanted.bitmap } : { contents: this.#contents, ...survey };
@@ -101,14 +104,13 @@ export class NbdReader implements DiskReader {
         const batch = await this.#batches.begin();
         seenBytes = await reader.next(batch, batchBytes);
         this.seenBytes += seenBytes;
-        if (wanted.kind === 'index') dropPages(region, batch);
+        if (wanted.kind === 'index') this.#batches.drop(batch);
         else this.#send(batch);
       }
     } finally {
       this.seenBytes = 0;
       reader.close();
     }
-    if (wanted.kind === 'different') this.#surveyReceiver?.drop();
   }
 
   #send(batch: NativePageSet): void {

@@ -14,7 +14,6 @@ import {
   createSparseRegion,
   type DiskImage,
   type DiskSurvey,
-  dropPages,
   type NativePageSet,
   type NativeRegion,
 } from '../../../../native.ts';
@@ -26,11 +25,6 @@ import { PAGE_BYTES } from '../../memory.ts';
 import { PageBatches } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
-/**
- * How many disk pages are hashed per step. Their hashes fill whole pages, so that no page of hashes
- * has to be sent twice.
- */
-const SCAN_PAGES = 64 * HASHES_PER_PAGE;
 const POLL_MS = 5;
 
 /**
@@ -57,10 +51,10 @@ export class SurveySender {
    */
   async scan(image: DiskImage, secret: Uint8Array | null): Promise<void> {
     const hashes = this.#batches.region;
-    for (let first = 0; first < this.#diskPages; first += SCAN_PAGES) {
-      const count = Math.min(SCAN_PAGES, this.#diskPages - first);
+    for (let first = 0; first < this.#diskPages; ) {
       const filled = await this.#batches.begin();
-      await image.scan(first, count, secret === null ? null : { secret, hashes, filled });
+      const survey = secret === null ? null : { secret, hashes, filled };
+      first += await image.scan(first, this.#diskPages - first, survey);
       this.#batches.send(filled);
     }
   }
@@ -100,21 +94,14 @@ export class SurveyReceiver {
     return this.#receiver.counters().landedBytes;
   }
 
-  async whole(): Promise<DiskSurvey['hashes']> {
+  async whole(): Promise<Omit<DiskSurvey, 'secret'>> {
     while (this.#error === null) {
       this.#receiver.takeLanded(this.#landed);
-      if (this.#landed.has(this.#landed.pageCount - 1)) return this.#hashes;
+      if (this.#landed.has(this.#landed.pageCount - 1))
+        return { hashes: this.#hashes, filled: this.#landed };
       await delay(POLL_MS);
     }
     throw this.#error;
-  }
-
-  /**
-   * Frees the memory of the hashes. The transfer stays open, because its last acknowledgement may
-   * have to be repeated.
-   */
-  drop(): void {
-    if (this.#error === null) dropPages(this.#hashes, this.#landed);
   }
 
   close(): void {

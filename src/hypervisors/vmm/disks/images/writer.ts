@@ -1,9 +1,11 @@
 /** Writes the incoming blocks of one disk to its image, on native threads. */
 import { randomBytes } from 'node:crypto';
 import { DISK_SECRET_BYTES, type DiskContents } from '../../../../native.ts';
+import type { Digests } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
 import type { DiskWriter, Lane } from '../../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../../ports/vmm/disk-terms.ts';
+import { pagesIn } from '../../../../protocols/migration/digest-runs.ts';
 import { pagesOf } from '../../../../protocols/vmm/disks/terms.ts';
 import type { Completion, DwcpError } from '../../../../util/errors.ts';
 import { complete } from '../../../../util/promised.ts';
@@ -61,11 +63,11 @@ export class ImageWriter implements DiskWriter {
     complete(() => (this.#closing ??= this.#close()), done);
   }
 
-  digests(firstPage: number, pageCount: number, done: Completion<Uint8Array>): void {
+  digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     complete(async () => {
       const { image } = this.#opened;
-      const digests = image.digests(firstPage, pageCount);
-      if (firstPage + pageCount === this.#pageCount) image.forgetDigests();
+      const digests = await image.digests(firstPage, pageCount);
+      if (firstPage + pagesIn(digests) === this.#pageCount) await image.forgetDigests();
       return digests;
     }, done);
   }

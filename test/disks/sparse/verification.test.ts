@@ -1,0 +1,96 @@
+/** How the two state machines verify a disk of 16 TiB whose readers answer only for some data at a time. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { decodeDigests, encodeDigests } from '../../../src/actors/migration/digest-wire.ts';
+import { type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
+import { listedRun, pagesIn } from '../../../src/protocols/migration/digest-runs.ts';
+import { DIGEST_BLOCK_PAGES } from '../../../src/protocols/migration/types.ts';
+import {
+  DISK_BYTES_MAX,
+  LARGE_DISKS,
+  refuseTooLargeFor,
+} from '../../../src/protocols/vmm/disks/terms.ts';
+import { MigrationWorld } from '../../protocols/migration-world/migration-world.ts';
+
+const MEMORY_PAGES = 1000;
+const HOLE = new Uint8Array(PAGE_DIGEST_BYTES);
+const diskOf = (sizeBytes: number) => ({ name: 'vda', format: 'raw', sizeBytes, usedBytes: 4096 });
+
+/** `data` has the disk's pages that are not zeros. A read ends after the first that it meets. */
+function readOf(data: readonly number[], firstPage: number, pageCount: number): Digests {
+  const first = firstPage - MEMORY_PAGES;
+  const hole = (data.find((page) => page >= first) ?? Number.POSITIVE_INFINITY) - first;
+  if (first < 0 || hole >= pageCount) return [{ pageCount, bytes: HOLE }];
+  const page = listedRun(HOLE.with(0, 1));
+  return hole === 0 ? [page] : [{ pageCount: hole, bytes: HOLE }, page];
+}
+
+function verify(
+  sizeBytes: number,
+  source: readonly number[],
+  destination: readonly number[],
+  isOlder = false,
+) {
+  const blocks: Digests[] = [];
+  const notes: string[] = [];
+  const world = new MigrationWorld({
+    verify: 'after',
+    guestKind: 'qemu',
+    pageCount: MEMORY_PAGES,
+    disks: [diskOf(sizeBytes)],
+    digestsOf: (side, ...range) => readOf(side === 'source' ? source : destination, ...range),
+    tamper: (effect) => {
+      if (effect.type === 'decided' && effect.what === 'different') notes.push(effect.reason);
+      if (effect.type === 'send' && effect.message.type === 'digestBlock')
+        blocks.push(effect.message.digests);
+      assert.ok(blocks.length < 100, 'holes take no blocks of their own');
+      return [effect];
+    },
+    tamperInput: (input) => {
+      if (!isOlder || input.type !== 'message' || input.message.type !== 'prepareReply')
+        return input;
+      const { takesDiskRuns: _, ...message } = input.message;
+      return { ...input, message };
+    },
+  });
+  while (world.advance(0));
+  for (const block of blocks) assert.deepEqual(decodeDigests(encodeDigests(block)), block);
+  const { comparedPages, differentPages, complete } = world.verification ?? assert.fail();
+  assert.deepEqual([comparedPages, complete], [MEMORY_PAGES + sizeBytes / 4096, true]);
+  return { blocks: blocks.slice(1), differentPages, notes: notes.join('\n') };
+}
+
+const DATA = [5, 2 ** 31, 2 ** 32 - 1];
+
+test('a disk takes one block for each read of data', () => {
+  const { blocks, differentPages } = verify(DISK_BYTES_MAX, DATA, DATA);
+  assert.deepEqual([blocks.length, differentPages], [3, 0]);
+});
+
+test("what either host has inside the other's hole is found", () => {
+  const more = [5, 2 ** 31, 3e9, 3e9 + 7, 2 ** 32 - 1];
+  for (const [source, destination] of [
+    [DATA, more],
+    [more, DATA],
+  ] as const) {
+    const { differentPages, notes } = verify(DISK_BYTES_MAX, source, destination);
+    assert.equal(differentPages, 2);
+    assert.match(notes, /disk "vda" .* first in page 3000000000 /);
+  }
+});
+
+test('an older destination gets one short run in each block', () => {
+  const { blocks, differentPages } = verify(2 ** 28, [5, 20_000], [5, 50_000], true);
+  assert.ok(blocks.every((block) => block.length === 1 && pagesIn(block) <= DIGEST_BLOCK_PAGES));
+  assert.equal(differentPages, 2);
+});
+
+test('a disk above 8 TiB is refused for an older destination, by its limit', () => {
+  const [fitting, large] = [[diskOf(2 ** 43)], [diskOf(2 ** 43 + 512)]];
+  refuseTooLargeFor('b', [], fitting);
+  refuseTooLargeFor('b', [LARGE_DISKS], large);
+  assert.throws(
+    () => refuseTooLargeFor('b', [], large),
+    /above 8(\.0+)? TiB, the limit of the older release on b/,
+  );
+});
