@@ -9,7 +9,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
-#include <functional>
+#include <deque>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -26,6 +26,7 @@
 #include "disk/disk_reader.h"
 #include "disk/image_file.h"
 #include "disk/served_image.h"
+#include "memory/tracking/descriptor.h"
 
 namespace dwcp {
 namespace {
@@ -326,6 +327,24 @@ void ReadPieces(const Napi::CallbackInfo& info) {
   RunOnOwnThread(kThreadName, info[3], run, answer);
 }
 
+// JavaScript function syncPaths(paths, done): makes files or directories durable.
+void SyncPaths(const Napi::CallbackInfo& info) {
+  const auto given = info[0].As<Napi::Array>();
+  std::vector<std::string> paths;
+  for (uint32_t i = 0; i < given.Length(); i++) paths.push_back(given.Get(i).As<Napi::String>());
+  RunOnOwnThread(kThreadName, info[1], [paths] {
+    std::deque<Descriptor> files;
+    for (const std::string& path : paths) {
+      files.emplace_back(open(path.c_str(), O_RDONLY | O_CLOEXEC), path.c_str());
+      // With the data of all files under way, the first fsync commits the journal for all.
+      (void)sync_file_range(files.back().fd(), 0, 0, SYNC_FILE_RANGE_WRITE);
+    }
+    for (size_t i = 0; i < files.size(); i++) {
+      if (fsync(files[i].fd()) != 0) Require(errno, paths[i].c_str());
+    }
+  });
+}
+
 }  // namespace
 
 disk::DiskSecret DiskSecretFrom(const Napi::Value& value) {
@@ -349,6 +368,7 @@ void RegisterDisk(Napi::Env env, Napi::Object exports) {
   exports.Set("dropPages", Napi::Function::New<DropPages>(env));
   exports.Set("inspectFile", Napi::Function::New<InspectFile>(env));
   exports.Set("readPieces", Napi::Function::New<ReadPieces>(env));
+  exports.Set("syncPaths", Napi::Function::New<SyncPaths>(env));
 }
 
 }  // namespace dwcp

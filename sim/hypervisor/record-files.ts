@@ -1,10 +1,14 @@
 /** The drivers' records on a simulated host, and the faults that strike them. */
 import type { RecordFiles } from '../../src/ports/storage.ts';
+import { assert } from '../../src/util/assert.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
 import type { SimHost } from '../world/host.ts';
 
 export function dataDirOf({ name }: SimHost): string {
   return `/data/${name}`;
 }
+
+const SYNC_US = [100, 5_000] as const;
 
 export class SimRecordFiles implements RecordFiles {
   /** By path. A directory exists while it has a file. */
@@ -14,6 +18,11 @@ export class SimRecordFiles implements RecordFiles {
   /** Throws to simulate a full disk. */
   beforeWrite: () => void = () => {};
   readonly #unsynced = new Set<string>();
+  readonly #host: SimHost | undefined;
+
+  constructor(host?: SimHost) {
+    this.#host = host;
+  }
 
   read(path: string): string {
     const text = this.texts.get(path);
@@ -41,7 +50,17 @@ export class SimRecordFiles implements RecordFiles {
 
   rename(from: string, to: string): void {
     this.texts.set(to, this.read(from));
+    this.failing.delete(to);
     this.remove(from);
+  }
+
+  sync(paths: readonly string[], done: Completion<void>): void {
+    const host = this.#host;
+    assert(host !== undefined, 'only the files of a host are synced');
+    host.after(host.random('record syncs').between(...SYNC_US), 'sync', () => {
+      for (const path of paths) this.#unsynced.delete(path);
+      done(succeeded(undefined));
+    });
   }
 
   remove(path: string): void {

@@ -1,7 +1,9 @@
 /** The drivers' records on the host's own file system. */
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { syncPaths } from '../native.ts';
 import type { RecordFiles } from '../ports/storage.ts';
+import { complete } from '../util/promised.ts';
 import { syncPath } from './image-files.ts';
 
 /** Only the owner may read them, because some hold the passwords of consoles. */
@@ -24,4 +26,5 @@ export const HOST_RECORDS: RecordFiles = {
     rmSync(path, { force: true });
     if (durability === 'durable') syncPath(dirname(path));
   },
+  sync: (paths, done) => complete(() => syncPaths(paths), done),
 };

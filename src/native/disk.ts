@@ -42,6 +42,7 @@ export interface DiskAddon {
   dropPages(region: Region, pages: PageSet, done: Answer<void>): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
   readPieces(fd: number, offsets: readonly number[], bytes: number, done: Answer<Buffer>): void;
+  syncPaths(paths: readonly string[], done: Answer<void>): void;
 }
 
 export const DISK_SECRET_BYTES = 24;
@@ -215,6 +216,11 @@ export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
  */
 export function readPieces(fd: number, offsets: readonly number[], bytes: number): Promise<Buffer> {
   return answered((done) => addon.readPieces(fd, offsets, bytes, done));
+}
+
+/** Calls fsync on files or directories. They share one commit of the file system's journal. */
+export function syncPaths(paths: readonly string[]): Promise<void> {
+  return answered((done) => addon.syncPaths(paths, done));
 }
 
 function answered<T>(ask: (done: Answer<T>) => void): Promise<T> {

@@ -32,4 +32,6 @@ export interface RecordFiles {
   rename(from: string, to: string): void;
   /** Succeeds if there is no such file. */
   remove(path: string, durability?: 'durable'): void;
+  /** Makes the content of files, or the names in directories, durable. It does not block. */
+  sync(paths: readonly string[], done: Completion<void>): void;
 }

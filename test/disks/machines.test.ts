@@ -98,6 +98,14 @@ describe('the destination of disks', () => {
     assert.deepEqual([done('closeImages'), done('discardMemory')], [[], ['discarded ok']]);
   });
 
+  it('never runs a VM that was discarded while its records were written', () => {
+    const { step, done } = loaded();
+    step({ type: 'arrive', takeover: 'resume' });
+    assert.equal(step({ type: 'discard' }).at(-1), 'notArrived ERR_DWCP_CANCELLED');
+    assert.deepEqual([done('closeImages'), done('discardMemory')], [[], ['discarded ok']]);
+    assert.deepEqual(done('settleRecords'), []);
+  });
+
   it('keeps a discarded image for a retry only after its last write', () => {
     const { step, done } = loading();
     assert.deepEqual(step({ type: 'discard' }), ['discardMemory', 'loaded ERR_DWCP_CANCELLED']);

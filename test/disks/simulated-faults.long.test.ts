@@ -7,7 +7,9 @@ import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 import { DiskSender } from '../../src/hypervisors/vmm/disks/disk-sender.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import { DwcpError, failed } from '../../src/util/errors.ts';
 import { assertFound, planted } from '../sim/planted.ts';
+import { loseRecords } from './planted-records.ts';
 
 const small = { timing: { chaosUs: 4_000_000 }, workload: { operations: 100 } };
 const run = (seed: number) => simulate(migrationScenario({ hasDisk: true }), { seed, ...small });
@@ -31,41 +33,33 @@ test('a writer that outlives the commit is caught', () => {
   planted(SimDiskWriter.prototype, 'close', () => flush, finds(/still has a writer/));
 });
 
-test('an image that is left without a stale mark is caught', () => {
-  const { write } = ImageRecords.prototype;
-  const forgetful: typeof write = function (this: ImageRecords, record) {
-    if (record.state !== 'left') write.call(this, record);
-  };
-  const found = () =>
-    assertFound({ checker: 'image-records', pattern: /not marked/, seeds: 20, run });
-  planted(ImageRecords.prototype, 'write', () => forgetful, found);
+test('an image that is left without a stale mark is caught', ({ mock }) => {
+  loseRecords(mock, ({ state }) => state === 'left');
+  assertFound({ checker: 'image-records', pattern: /not marked/, seeds: 20, run });
 });
 
-test('a stale mark that a full disk kept after an abort is cleared later', () => {
-  const { write } = ImageRecords.prototype;
+test('a stale mark that a full disk kept after an abort is cleared later', ({ mock }) => {
+  const { write, writeAll } = ImageRecords.prototype;
   let isFull = false;
   let refusedRevocations = 0;
   // Fail every write of a `left` record after it is stored, and also the write that would revoke
   // it.
-  const filling: typeof write = function (this: ImageRecords, record) {
-    if (isFull && record.state === 'here') {
-      isFull = false;
-      refusedRevocations += 1;
-      throw new Error('ENOSPC');
-    }
-    write.call(this, record);
-    if (record.state !== 'left') return;
-    isFull = true;
+  const filling: typeof writeAll = function (this: ImageRecords, records, done) {
+    if (records[0]?.state !== 'left') return writeAll.call(this, records, done);
+    return writeAll.call(this, records, () => {
+      isFull = true;
+      done(failed(new DwcpError('ERR_DWCP_STORAGE', 'ENOSPC')));
+    });
+  };
+  const refusing: typeof write = function (this: ImageRecords, record) {
+    if (!isFull || record.state !== 'here') return write.call(this, record);
+    isFull = false;
+    refusedRevocations += 1;
     throw new Error('ENOSPC');
   };
-  planted(
-    ImageRecords.prototype,
-    'write',
-    () => filling,
-    () => {
-      for (let seed = 1; seed <= 20 && refusedRevocations < 3; seed += 1)
-        assert.equal(run(seed).violation, null);
-    },
-  );
+  mock.method(ImageRecords.prototype, 'writeAll', filling);
+  mock.method(ImageRecords.prototype, 'write', refusing);
+  for (let seed = 1; seed <= 20 && refusedRevocations < 3; seed += 1)
+    assert.equal(run(seed).violation, null);
   assert.ok(refusedRevocations >= 3);
 });

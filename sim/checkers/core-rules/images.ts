@@ -1,5 +1,6 @@
 /** What a host's image records must say at each step of a copy, and which images it may boot or overwrite. */
 import { bootSpec, definitionOf } from '../../../src/actors/vms/boot-spec.ts';
+import { RecordIndex } from '../../../src/hypervisors/vmm/disks/images/record-index.ts';
 import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import type {
   FoundImage,
@@ -79,7 +80,12 @@ class Image {
       whyNoPlace: () => null,
       freeSpaceFor: () => ({ fileSystem: 1, directory: '/', freeBytes: GIB, sizeBytes: GIB }),
     };
-    this.records = new ImageRecords('/data', { ...this.files, files: this.texts });
+    const index = new RecordIndex();
+    this.records = new ImageRecords('/data', {
+      ...this.files,
+      files: this.texts,
+      indexOf: () => index,
+    });
   }
 
   get isStale(): boolean {

@@ -11,7 +11,7 @@ import type { HostGuests } from '../host-guests.ts';
 import { existing, simImageFiles } from './files.ts';
 import type { SimImage } from './image.ts';
 import { SimDiskReader } from './reader.ts';
-import { imageRecordsOf } from './records.ts';
+import { agentImageRecords, imageRecordsOf } from './records.ts';
 import { type HostStorage, storageOf } from './storage.ts';
 import { receiveSurvey, sendSurvey } from './surveys.ts';
 import { simVolumeHost } from './volumes.ts';
@@ -22,7 +22,7 @@ export function simDiskHost(guests: HostGuests): DiskHost {
   return {
     files: simImageFiles(guests),
     volumes: simVolumeHost(guests.host),
-    records: imageRecordsOf(guests.host),
+    records: agentImageRecords(guests.host),
     openReader: (disk, lane, socketPath) => new SimDiskReader(guests, disk, lane, socketPath),
     openSourceImage: ({ file }, digestKey) => ({
       digests: (firstPage, pageCount, done) =>

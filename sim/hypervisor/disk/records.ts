@@ -1,14 +1,36 @@
 /** The shipped image records, on a simulated host. */
+import { RecordIndex } from '../../../src/hypervisors/vmm/disks/images/record-index.ts';
 import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import type { SimHost } from '../../world/host.ts';
 import { dataDirOf } from '../record-files.ts';
 import { storageOf } from './storage.ts';
 
+const indexes = new WeakMap<SimHost, { incarnation: number; index: RecordIndex }>();
+
+/** What the files say now. For reading only, because a write would bypass the agent's index. */
 export function imageRecordsOf(host: SimHost): ImageRecords {
+  const index = new RecordIndex();
+  return withIndex(host, () => index);
+}
+
+/** The records as the running agent has them, with an index that ends with it. */
+export function agentImageRecords(host: SimHost): ImageRecords {
+  return withIndex(host, () => {
+    const { incarnation } = host;
+    const known = indexes.get(host);
+    if (known?.incarnation === incarnation) return known.index;
+    const index = new RecordIndex();
+    indexes.set(host, { incarnation, index });
+    return index;
+  });
+}
+
+function withIndex(host: SimHost, indexOf: () => RecordIndex): ImageRecords {
   const storage = storageOf(host);
   return new ImageRecords(dataDirOf(host), {
     files: storage.records,
     identityOf: (file) => storage.find(file)?.identity ?? null,
     isDevice: () => false,
+    indexOf,
   });
 }

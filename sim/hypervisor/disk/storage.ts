@@ -35,7 +35,7 @@ export function storageOf(host: SimHost): HostStorage {
 }
 
 export class HostStorage {
-  readonly records: SimRecordFiles = new SimRecordFiles();
+  readonly records: SimRecordFiles;
   /** What this host alone sees under these paths, without the locks of other hosts. */
   readonly attached: Map<string, SimImage> = new Map();
   readonly #host: SimHost;
@@ -43,6 +43,7 @@ export class HostStorage {
   readonly #local = new Map<string, SimImage>();
 
   constructor(host: SimHost, world: WorldStorage) {
+    this.records = new SimRecordFiles(host);
     this.#host = host;
     this.#world = world;
     host.whenCrashed(() => {

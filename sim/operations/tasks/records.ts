@@ -1,5 +1,6 @@
 /** The drivers' records become unreadable, and the operator follows "A damaged record" in the manual. */
 import { PAUSE_CAUSE } from '../../../src/hypervisors/qemu/run-directory.ts';
+import { STAGED } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { runRecordsOf } from '../../hypervisor/qemu/run-directory.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -20,7 +21,8 @@ export function* damageRecord(op: Operator, entry: CatalogVm): Script {
   const host = op.pick(site.copies.of(vm))?.process.simHost;
   if (host === undefined || site.damaged.has(host)) return;
   const { records } = storageOf(host);
-  const path = op.pick([...records.texts.keys()].filter((each) => each.includes(`/${vm}`)));
+  const paths = [...records.texts.keys()].filter((each) => !each.endsWith(STAGED));
+  const path = op.pick(paths.filter((each) => each.includes(`/${vm}`)));
   if (path === undefined) return;
   if (op.chance(50)) records.failing.add(path);
   else records.texts.set(path, '');

@@ -28,6 +28,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
   const handle = (vm: string, spec: VmSpec): GuestHandle =>
     guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
   const devices = new Map(Object.entries(fencing?.hosts ?? {}));
+  ImageRecords.buildIndex(dataDir);
   return {
     bootId: kernelBootId() || 'unknown',
     volumes: {

@@ -107,12 +107,19 @@ export interface RecordedImages {
   about(files: readonly string[], vm?: string): readonly StoredRecord[];
 }
 
-/** One record per image. Every change is durable on return. */
+/** One record per image. Every change but `writeAll` is durable on return. */
 export interface ImageRecordStore extends RecordedImages {
   createDirectory(vm: string): void;
   /** Replaces every earlier record of the image. */
   write(record: ImageRecord): void;
   remove(file: string): void;
+  /** Does ahead of time what would otherwise delay the VM's next `writeAll`. */
+  prepare(vm: string): void;
+  /**
+   * As `write`, for a VM that is paused: the records become durable together, and the agent does
+   * not block. After a failure or `close`, any of them may have been written, and none is later.
+   */
+  writeAll(records: readonly ImageRecord[], done: Completion<void>): { close(): void };
 }
 
 /** A read-only view of image files and records, for code that makes decisions about them. */

@@ -11,11 +11,10 @@ import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import { RunReports } from '../../../src/actors/node/custody/run-reports.ts';
 import { QemuRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
-import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
-import type { ImageRecord } from '../../../src/ports/vmm/disk-images.ts';
 import { VmHistories } from '../../../src/protocols/ownership/history/histories.ts';
 import { Testimonies } from '../../../src/protocols/ownership/testimonies.ts';
+import { loseRecords } from '../../disks/planted-records.ts';
 
 function firstChecker(...features: Feature[]): string {
   const scenario = operationsScenario({ features });
@@ -61,15 +60,8 @@ for (const state of ['left', 'arriving']) {
   it(`an image without its mark "${state}" is found, although the log knows the current one`, ({
     mock,
   }) => {
-    const { write } = ImageRecords.prototype;
-    mock.method(
-      ImageRecords.prototype,
-      'write',
-      function (this: ImageRecords, record: ImageRecord) {
-        // The staged records are spared, or `core/marks-follow-the-image` would find it first.
-        if (record.state !== state || record.migrationId === 'staged') write.call(this, record);
-      },
-    );
+    // The staged records are spared, or `core/marks-follow-the-image` would find it first.
+    loseRecords(mock, (record) => record.state === state && record.migrationId !== 'staged');
     assert.equal(firstChecker('localDisk', 'migrations'), 'host/marks-images');
   });
 }
@@ -93,9 +85,6 @@ it('a mark that stays after an aborted migration is found', ({ mock }) => {
   const run = () => simulate(scenario, { seed: 1, hosts: 3, ...idle });
   const { violation, sometimes } = run();
   assert.deepEqual([violation, sometimes['a migration was aborted after its marks']], [null, 1]);
-  const { write } = ImageRecords.prototype;
-  mock.method(ImageRecords.prototype, 'write', function (this: ImageRecords, record: ImageRecord) {
-    if (record.state !== 'here' || record.migrationId === 'staged') write.call(this, record);
-  });
+  loseRecords(mock, ({ state, migrationId }) => state === 'here' && migrationId !== 'staged');
   assert.match(run().violation?.message ?? '', /which is marked stale/);
 });

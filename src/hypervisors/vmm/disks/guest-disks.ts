@@ -81,6 +81,7 @@ export class GuestDisks implements SourceDisks {
     const disks = readOutgoingDisks(options);
     const stopServer = (done: Completion<void>): void => this.stopServer(done);
     const senders: DiskSender[] = [];
+    host.records.prepare(this.#parts.description.name);
     yield* call<void>((done) => this.startServer(done));
     try {
       for (const [index, outgoing] of disks.entries()) {

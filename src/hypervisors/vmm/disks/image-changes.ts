@@ -1,12 +1,27 @@
 /**
  * Applies the file and record changes that the disk rules in `protocols/vmm/disks` have decided.
  */
+import type { Closable } from '../../../ports/vmm/disk-host.ts';
 import type { ImageStore } from '../../../ports/vmm/disk-images.ts';
-import type { ImageChange } from '../../../protocols/vmm/disks/records.ts';
+import type { ImageChange, RecordWrite } from '../../../protocols/vmm/disks/records.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { attempt } from '../../../util/steps.ts';
 
 /** Throws at the first change that fails. */
 export function applyChanges(store: ImageStore, changes: readonly ImageChange[]): void {
   for (const change of changes) apply(store, change);
+}
+
+/** For a paused VM: writes the records that `decide` returns, together and without blocking. */
+export function writeRecords(
+  { records }: ImageStore,
+  decide: () => readonly RecordWrite[],
+  done: Completion<void>,
+): Closable | null {
+  const decided = attempt(() => decide().map(({ record }) => record));
+  if (decided.ok) return records.writeAll(decided.value, done);
+  done(decided);
+  return null;
 }
 
 function apply({ files, records }: ImageStore, change: ImageChange): void {

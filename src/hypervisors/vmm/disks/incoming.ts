@@ -53,7 +53,7 @@ import { MachineRunner } from '../machine-runner.ts';
 import { runDialogue } from '../run-dialogue.ts';
 import { forAll, forAllSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
-import { applyChanges } from './image-changes.ts';
+import { applyChanges, writeRecords } from './image-changes.ts';
 
 /**
  * An image on this host that receives one of the VM's disks. It is reserved for this migration and
@@ -101,6 +101,7 @@ export class IncomingWithDisks implements IncomingGuest {
   #arrived: Completion<Guest> = () => {};
   #suspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
+  #settling: Closable | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
@@ -187,6 +188,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   detach(): void {
+    this.#settling?.close();
     this.#runner.send({ type: 'detach' });
     this.#parts.memory.detach?.();
   }
@@ -264,6 +266,7 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'closeImages':
         this.#flushTimer?.cancel();
         this.#cue?.close();
+        this.#settling?.close();
         for (const target of targets) reserved.delete(target);
         return forAllSettled(disks, ({ writer }, closed) => writer.close(closed), done);
       case 'loadMemory':
@@ -273,7 +276,8 @@ export class IncomingWithDisks implements IncomingGuest {
         return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
-        return done(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
+        this.#settling = writeRecords(host, () => settle(migration.vm, files, host), done);
+        return;
       }
       case 'suspendMemory':
         return memory.suspend?.((guest) => {

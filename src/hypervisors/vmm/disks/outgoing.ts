@@ -29,7 +29,7 @@ import { attempt, runSteps } from '../../../util/steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
 import { forAll } from './fan-out.ts';
-import { applyChanges } from './image-changes.ts';
+import { applyChanges, writeRecords } from './image-changes.ts';
 import { noteLeftDevices } from './target-evidence.ts';
 
 export interface OutgoingWithDisksParts {
@@ -61,6 +61,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   #reported: Completion<RoundReport> = () => {};
   #fenced: Completion<void> = () => {};
   #cue: Closable | null = null;
+  #departure: Closable | null = null;
 
   constructor(parts: OutgoingWithDisksParts) {
     const { memory, senders, description, options, process, clock } = parts;
@@ -163,7 +164,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'sendCue':
         return this.#sendCue(answer);
       case 'noteDeparture':
-        return answer(attempt(() => applyChanges(host, depart(disks, migration, host.files))));
+        this.#departure = writeRecords(host, () => depart(disks, migration, host.files), answer);
+        return;
       case 'revokeDeparture': {
         const files = disks.map(({ file }) => file);
         return answer(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
@@ -177,6 +179,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'closeTransfers':
         this.#runner.stopListening();
         this.#cue?.close();
+        // A mark must not appear after an abort has looked for marks to revoke.
+        this.#departure?.close();
         for (const sender of senders) sender.close();
         return;
       case 'report':

@@ -29,12 +29,19 @@ const TRANSITIONS: Transitions<Phase> = {
   receiving: ['loading', 'suspending', 'ended', 'discarding'],
   loading: ['loaded', 'ended', 'discarding'],
   loaded: ['settling', 'discarding'],
-  settling: ['arrived', 'loaded'],
+  settling: ['arrived', 'loaded', 'discarding'],
   arrived: ['settling', 'discarding'],
   suspending: ['ended', 'discarding'],
   ended: ['discarding'],
   discarding: ['discarded'],
   discarded: ['discarding'],
+};
+
+/** The answer that a caller waits for in a phase. */
+const OWED: Partial<Record<Phase, 'loaded' | 'suspended' | 'notArrived'>> = {
+  loading: 'loaded',
+  suspending: 'suspended',
+  settling: 'notArrived',
 };
 
 /** Whether the VM resumes or stays paused after the commit. */
@@ -136,6 +143,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
       case 'flush':
         return outcome.ok ? [] : this.step({ type: 'transferFailed', error: outcome.error });
       case 'settleRecords':
+        if (!this.#phases.is('settling')) return [];
         if (!outcome.ok) return this.#enter('loaded', [{ type: 'notArrived', outcome }]);
         return this.#enter('arrived', [{ type: 'takeOver', takeover: this.#takeover }]);
       default:
@@ -203,10 +211,8 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    */
   #discard(): Effects {
     if (this.#phases.is('discarding')) return [];
-    const type = this.#phases.is('loading') ? 'loaded' : 'suspended';
-    const cancelled: Effects = this.#phases.is('loading', 'suspending')
-      ? [{ type, outcome: failed(migrationEnded()) }]
-      : [];
+    const type = OWED[this.#phases.current];
+    const cancelled: Effects = type ? [{ type, outcome: failed<never>(migrationEnded()) }] : [];
     return this.#enter('discarding', [...this.#run('closeImages', 'discardMemory'), ...cancelled]);
   }
 

@@ -25,8 +25,9 @@ import { isReadOnly } from './terms.ts';
  */
 export type MigrationName = Pick<ImageRecord, 'vm' | 'migrationId' | 'epoch'>;
 
+export type RecordWrite = { readonly type: 'writeRecord'; readonly record: ImageRecord };
 export type ImageChange =
-  | { readonly type: 'writeRecord'; readonly record: ImageRecord }
+  | RecordWrite
   | { readonly type: 'createDirectory'; readonly vm: string }
   | { readonly type: 'removeRecord' | 'createFile' | 'removeFile'; readonly file: string }
   | { readonly type: 'resizeFile'; readonly file: string; readonly sizeBytes: number };
@@ -100,7 +101,7 @@ export function settle(
   vm: string,
   used: readonly string[],
   { records, files }: ImageView,
-): Changes {
+): readonly RecordWrite[] {
   const unsettled = records.about(used, vm).filter(({ state }) => state !== 'here');
   return unsettled.map((record) => {
     // For a read-only image, store the modification time now, so that a later migration can tell
@@ -119,7 +120,7 @@ export function depart(
   disks: readonly CopiedDisk[],
   migration: MigrationName,
   files: ImageFacts,
-): Changes {
+): readonly RecordWrite[] {
   return disks
     .filter((disk) => !isReadOnly(disk))
     .map(({ name, file, format, sizeBytes }) => {
@@ -153,7 +154,7 @@ function arriving(
   { disk, file, label }: Target,
   migration: MigrationName,
   writtenMs: number,
-): Extract<ImageChange, { type: 'writeRecord' }> {
+): RecordWrite {
   const { name, format, sizeBytes } = disk;
   const image = { disk: name, file, format, sizeBytes, label, isReadOnly: isReadOnly(disk) };
   return { type: 'writeRecord', record: { ...migration, ...image, state: 'arriving', writtenMs } };

@@ -5,6 +5,7 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/vmm/disk-host.ts';
 import { succeeded } from '../../../../util/errors.ts';
 import { complete } from '../../../../util/promised.ts';
@@ -27,6 +28,8 @@ export function realDiskHost(host: ImageHost): DiskHost {
     openSourceImage: (disk, digestKey) => sourceImage(openToRead({ ...host, digestKey }, disk)),
     openWriter: (target, digestKey, done) =>
       complete(async () => {
+        // Claiming the images and starting QEMU would otherwise make one long turn of the event loop.
+        await setImmediate();
         return new ImageWriter(await openTarget({ ...host, digestKey }, target), target.disk);
       }, done),
     sendCue: (lane, done) => {

@@ -5,15 +5,18 @@
  */
 
 import { createHash } from 'node:crypto';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { RecordFiles } from '../../../../ports/storage.ts';
+import type { Closable } from '../../../../ports/vmm/disk-host.ts';
 import type {
   ImageFacts,
   ImageRecord,
   ImageRecordStore,
   StoredRecord,
 } from '../../../../ports/vmm/disk-images.ts';
+import { type Completion, succeeded } from '../../../../util/errors.ts';
+import { attempt } from '../../../../util/steps.ts';
 import { HOST_RECORDS } from '../../../host-records.ts';
 import { certainIdentityOf, identityOf, isDevice } from '../../../image-files.ts';
 import {
@@ -22,6 +25,7 @@ import {
   type RecordRead,
   readRecordFile,
 } from '../../../record-file.ts';
+import { type RecordIndex, sharedIndex } from './record-index.ts';
 
 const schema = z.object({
   vm: z.string(),
@@ -42,12 +46,22 @@ const schema = z.object({
 });
 
 const SUFFIX = '.json';
+/** Follows the path of a record whose new content is not durable yet. */
+export const STAGED = '.staged';
 
 export interface ImageRecordHost extends Pick<ImageFacts, 'identityOf' | 'isDevice'> {
   readonly files: RecordFiles;
+  indexOf(directory: string): RecordIndex;
+  /** Whether a search also finds records that were put into a known VM's directory by hand. */
+  readonly isThorough?: boolean;
 }
 
-const THIS_HOST: ImageRecordHost = { files: HOST_RECORDS, identityOf, isDevice };
+const THIS_HOST: ImageRecordHost = {
+  files: HOST_RECORDS,
+  identityOf,
+  isDevice,
+  indexOf: sharedIndex,
+};
 
 export class ImageRecords implements ImageRecordStore {
   readonly #directory: string;
@@ -58,9 +72,25 @@ export class ImageRecords implements ImageRecordStore {
     this.#host = host;
   }
 
+  get #index(): RecordIndex {
+    return this.#host.indexOf(this.#directory);
+  }
+
   /** For the checks before a VM runs: an image that cannot be examined may be a stale one. */
   static strict(dataDir: string): ImageRecords {
-    return new ImageRecords(dataDir, { ...THIS_HOST, identityOf: certainIdentityOf });
+    return new ImageRecords(dataDir, {
+      ...THIS_HOST,
+      identityOf: certainIdentityOf,
+      isThorough: true,
+    });
+  }
+
+  /** For an agent that starts, so that no migration has to. Each search retries what fails here. */
+  static buildIndex(dataDir: string): void {
+    const records = new ImageRecords(dataDir);
+    records.#index.vms.clear();
+    records.#index.images.clear();
+    attempt(() => records.#indexNewRecords());
   }
 
   /** The directory for a VM's image records. A VM's name is always a valid file name. */
@@ -70,6 +100,11 @@ export class ImageRecords implements ImageRecordStore {
 
   createDirectory(vm: string): void {
     this.#host.files.makeDirectory(this.directoryOf(vm), 'durable');
+  }
+
+  prepare(vm: string): void {
+    this.createDirectory(vm);
+    this.#indexNewRecords();
   }
 
   all(): readonly StoredRecord[] {
@@ -93,40 +128,128 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   #examine(vm: string): readonly RecordRead<StoredRecord>[] {
+    return this.#pathsOf(vm).map((path) => this.#read(path));
+  }
+
+  #pathsOf(vm: string): readonly string[] {
     const directory = this.directoryOf(vm);
     return listRecordFiles(this.#host.files, directory)
       .filter((name) => name.endsWith(SUFFIX))
-      .map((name) => join(directory, name))
-      .map((path) => readRecordFile(this.#host.files, path, (text) => this.#parse(path, text)));
+      .map((name) => join(directory, name));
   }
 
-  #parse(path: string, text: string): StoredRecord {
-    const record = schema.parse(JSON.parse(text));
-    return { ...record, path, identity: record.identity ?? this.#host.identityOf(record.file) };
+  #read(path: string): RecordRead<StoredRecord> {
+    const { images } = this.#index;
+    const read = readRecordFile(this.#host.files, path, (text) => {
+      const { identity = null, ...record } = schema.parse(JSON.parse(text));
+      images.set(path, { file: record.file, identity });
+      return { ...record, path, identity: identity ?? this.#host.identityOf(record.file) };
+    });
+    if (read.type === 'absent') images.delete(path);
+    if (read.type === 'unreadable') images.set(path, null);
+    return read;
+  }
+
+  #indexNewRecords(): void {
+    const { vms, images } = this.#index;
+    for (const vm of listRecordFiles(this.#host.files, this.#directory)) {
+      if (vms.has(vm) && !this.#host.isThorough) continue;
+      for (const path of this.#pathsOf(vm)) if (!images.has(path)) this.#read(path);
+      vms.add(vm);
+    }
   }
 
   about(files: readonly string[], vm?: string): readonly StoredRecord[] {
-    const records = vm === undefined ? this.all() : this.of(vm);
-    if (records.length === 0) return [];
+    if (vm === undefined) this.#indexNewRecords();
+    const own = vm === undefined ? null : this.of(vm);
+    if ((own?.length ?? this.#index.images.size) === 0) return [];
     const identities = new Set(files.map(this.#host.identityOf));
-    return records.filter(({ identity }) => identity !== null && identities.has(identity));
+    return (own ?? this.#search(identities)).filter(
+      ({ identity }) => identity !== null && identities.has(identity),
+    );
+  }
+
+  #search(identities: ReadonlySet<string | null>): readonly StoredRecord[] {
+    // One VM's damaged record or failing device must not stop the others.
+    const paths = this.#index.find(identities, (file) => {
+      const found = attempt(() => this.#host.identityOf(file));
+      return found.ok ? found.value : null;
+    });
+    return newestFirst(paths.map((path) => this.#read(path)));
   }
 
   write(record: ImageRecord): void {
-    const { vm, disk, file } = record;
+    const path = this.#pathOf(record);
+    this.createDirectory(record.vm);
+    // First, because a write that fails may still have replaced the file.
+    this.#index.images.set(path, null);
+    this.#host.files.write(path, this.#textOf(record), 'durable');
+    this.#removeOlder([record]);
+  }
+
+  writeAll(records: readonly ImageRecord[], done: Completion<void>): Closable {
     const { files } = this.#host;
+    const paths = records.map((record) => this.#pathOf(record));
+    const staged = paths.map((path) => `${path}${STAGED}`);
+    let isClosed = false;
+    const close = (): void => {
+      if (!isClosed) for (const path of staged) attempt(() => files.remove(path));
+      isClosed = true;
+    };
+    const then =
+      (work: () => void, isLast = false): Completion<void> =>
+      (before) => {
+        if (isClosed) return;
+        const outcome = before.ok ? attempt(work) : before;
+        if (outcome.ok && !isLast) return;
+        if (outcome.ok) isClosed = true;
+        close();
+        done(outcome);
+      };
+    const finish = then(() => this.#removeOlder(records), true);
+    // A power loss must not leave a record whose name is durable before its content.
+    const rename = then(() => {
+      for (const path of paths) {
+        this.#index.images.set(path, null);
+        files.rename(`${path}${STAGED}`, path);
+      }
+      files.sync([...new Set(paths.map(dirname))], finish);
+    });
+    const stage = then(() => {
+      for (const record of records) {
+        this.createDirectory(record.vm);
+        files.write(`${this.#pathOf(record)}${STAGED}`, this.#textOf(record));
+      }
+      files.sync(staged, rename);
+    });
+    (records.length === 0 ? done : stage)(succeeded(undefined));
+    return { close };
+  }
+
+  #pathOf({ vm, disk, file }: ImageRecord): string {
     const mark = createHash('sha256').update(file).digest('hex').slice(0, 8);
-    const path = join(this.directoryOf(vm), `${disk}-${mark}${SUFFIX}`);
-    this.createDirectory(vm);
+    return join(this.directoryOf(vm), `${disk}-${mark}${SUFFIX}`);
+  }
+
+  #textOf(record: ImageRecord): string {
     // A device number may change with a reboot, so a device is identified by its path.
-    const identity = this.#host.isDevice(file) ? null : this.#host.identityOf(file);
-    files.write(path, JSON.stringify(schema.parse({ ...record, identity })), 'durable');
-    for (const older of this.about([file]))
-      if (older.path !== path) files.remove(older.path, 'durable');
+    const identity = this.#host.isDevice(record.file) ? null : this.#host.identityOf(record.file);
+    return JSON.stringify(schema.parse({ ...record, identity }));
+  }
+
+  #removeOlder(records: readonly ImageRecord[]): void {
+    const kept = records.map((record) => this.#pathOf(record));
+    for (const { path } of this.about(records.map(({ file }) => file)))
+      if (!kept.includes(path)) this.#removeFile(path, 'durable');
   }
 
   remove(file: string): void {
-    for (const { path } of this.about([file])) this.#host.files.remove(path);
+    for (const { path } of this.about([file])) this.#removeFile(path);
+  }
+
+  #removeFile(path: string, durability?: 'durable'): void {
+    this.#host.files.remove(path, durability);
+    this.#index.images.delete(path);
   }
 }
 
