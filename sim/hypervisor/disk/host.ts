@@ -2,6 +2,7 @@
 
 import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
 import type { Target } from '../../../src/ports/vmm/disk-images.ts';
+import { foldedRun } from '../../../src/protocols/migration/digest-runs.ts';
 import { pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
@@ -10,7 +11,7 @@ import type { HostGuests } from '../host-guests.ts';
 import { existing, simImageFiles } from './files.ts';
 import type { SimImage } from './image.ts';
 import { SimDiskReader } from './reader.ts';
-import { imageRecordsOf } from './records.ts';
+import { agentImageRecords, imageRecordsOf } from './records.ts';
 import { type HostStorage, storageOf } from './storage.ts';
 import { receiveSurvey, sendSurvey } from './surveys.ts';
 import { simVolumeHost } from './volumes.ts';
@@ -21,12 +22,14 @@ export function simDiskHost(guests: HostGuests): DiskHost {
   return {
     files: simImageFiles(guests),
     volumes: simVolumeHost(guests.host),
-    records: imageRecordsOf(guests.host),
+    records: agentImageRecords(guests.host),
     openReader: (disk, lane, socketPath) => new SimDiskReader(guests, disk, lane, socketPath),
     openSourceImage: ({ file }, digestKey) => ({
       digests: (firstPage, pageCount, done) =>
         guests.answer(done, () => {
-          return attempt(() => existing(storage, file).digests(firstPage, pageCount, digestKey));
+          return attempt(() => [
+            foldedRun(existing(storage, file).digests(firstPage, pageCount, digestKey)),
+          ]);
         }),
       close: (done) => guests.answer(done, () => succeeded(undefined)),
     }),

@@ -15,7 +15,6 @@ import type {
 import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, SourceImage } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { foldedRun } from '../../../protocols/migration/digest-runs.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {
   OutgoingDisks,
@@ -30,7 +29,7 @@ import { attempt, runSteps } from '../../../util/steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
 import { forAll } from './fan-out.ts';
-import { applyChanges } from './image-changes.ts';
+import { applyChanges, writeRecords } from './image-changes.ts';
 import { noteLeftDevices } from './target-evidence.ts';
 
 export interface OutgoingWithDisksParts {
@@ -62,6 +61,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   #reported: Completion<RoundReport> = () => {};
   #fenced: Completion<void> = () => {};
   #cue: Closable | null = null;
+  #departure: Closable | null = null;
 
   constructor(parts: OutgoingWithDisksParts) {
     const { memory, senders, description, options, process, clock } = parts;
@@ -117,9 +117,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     if (sender === undefined) return memory.digests(firstPage, pageCount, done);
     const image = this.#images.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
     this.#images.set(sender, image);
-    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, (read) =>
-      done(read.ok ? succeeded([foldedRun(read.value)]) : read),
-    );
+    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, done);
   }
 
   abort(done: Completion<void>): void {
@@ -166,7 +164,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'sendCue':
         return this.#sendCue(answer);
       case 'noteDeparture':
-        return answer(attempt(() => applyChanges(host, depart(disks, migration, host.files))));
+        this.#departure = writeRecords(host, () => depart(disks, migration, host.files), answer);
+        return;
       case 'revokeDeparture': {
         const files = disks.map(({ file }) => file);
         return answer(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
@@ -180,6 +179,8 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'closeTransfers':
         this.#runner.stopListening();
         this.#cue?.close();
+        // A mark must not appear after an abort has looked for marks to revoke.
+        this.#departure?.close();
         for (const sender of senders) sender.close();
         return;
       case 'report':

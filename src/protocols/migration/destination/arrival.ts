@@ -55,7 +55,8 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
   const { attempt } = state;
   const reply = succeeded(attempt === 0 ? endpoint : { ...endpoint, attempt });
   const held = terms?.isHeld && ({ canRecheck: true } as const);
-  state.send({ type: 'prepareReply', outcome: reply, takesDigestRuns: true, ...keyed, ...held });
+  const runs = { takesDigestRuns: true, takesDiskRuns: true } as const;
+  state.send({ type: 'prepareReply', outcome: reply, ...runs, ...keyed, ...held });
 }
 
 /** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */
