@@ -1,5 +1,6 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
+import { transfersOf } from '../../protocols/migration/transfers.ts';
 import { refusalToHold } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { newDigestKey } from '../ids.ts';
@@ -69,6 +70,7 @@ export class Operations {
     if (!agreed.ok) return queue.settle(migrationId, agreed.error, context);
     const crowded = refusalToHold(agreed.value, to, sessions.heldTransfersTo(to));
     if (crowded !== null) return queue.settle(migrationId, crowded, context);
+    if (queue.waitsForLink(migrationId, transfersOf(agreed.value, 'source'), context)) return;
     const terms = { ...agreed.value, digestKey: newDigestKey(this.#parts.options.random) };
     // Beside another migration, a probe of the network would measure only its own share.
     const isAlone = !bandwidth.hasMigrationTo(to);

@@ -1,5 +1,6 @@
 /** The reasons why a migration cannot be held, although it could run at once. */
 import { DwcpError } from '../../util/errors.ts';
+import { transfersOf } from './transfers.ts';
 import type { MigrationTerms } from './types.ts';
 
 const HINT =
@@ -18,10 +19,9 @@ export function unholdable(vm: string, reason: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: HINT });
 }
 
-/** The most transfers that a held migration keeps open: pages, device state, each disk and their cue. */
-export function heldTransfers({ isHeld, disks = [] }: MigrationTerms): number {
-  if (isHeld !== true) return 0;
-  return disks.length === 0 ? 2 : 3 + disks.length;
+/** The most transfers that the source of a held migration keeps open. */
+export function heldTransfers(terms: MigrationTerms): number {
+  return terms.isHeld === true ? transfersOf(terms, 'source').sent : 0;
 }
 
 /** Refuses a hold that would crowd out other migrations. Earlier holds keep `inUse` transfers to `to`. */

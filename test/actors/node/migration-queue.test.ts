@@ -112,6 +112,50 @@ describe('moves beyond the limit', () => {
   });
 });
 
+describe('migrations with more disks than their link carries', () => {
+  async function crowd(diskCounts: readonly number[]) {
+    const log = newLog();
+    const start = (id: string) => startTestNode(id, log, newStorage(), undefined, 8);
+    const [a, b] = [await start('a'), await start('b')];
+    for (const [at, count] of diskCounts.entries()) await launch(a, log, `vm${at}`, count);
+    const move = (at: number): Promise<MigrationReceipt> =>
+      migrate(a, { to: 'b', verify: 'off' }, `m${at}`, { guestName: `vm${at}`, mayWait: true });
+    return { a, b, move };
+  }
+
+  it('wait for their turn, and are not overtaken by smaller ones', async (t) => {
+    const { a, b, move } = await crowd([16, 16, 16, 16, 0]);
+    t.after(() => stop(a, b));
+    connect(a, b).drop('prepareRequest');
+    for (const at of [0, 1, 2, 3]) move(at).catch(() => {});
+    await until(() => waiting(a).includes('vm3'), 'the fourth waits');
+    move(4).catch(() => {});
+    await until(() => waiting(a).includes('vm4'), 'the small one waits');
+    assert.deepEqual(waiting(a), ['vm3', 'vm4']);
+    assert.match(a.view.migrations.get('m4')?.reason ?? '', /link to "b" carries as many disks/);
+    await cancel(a, 'm0');
+    await until(() => waiting(a).length === 0, 'both have begun');
+  });
+
+  it('all arrive', async (t) => {
+    const { a, b, move } = await crowd([16, 16, 16, 16, 16, 16, 16]);
+    t.after(() => stop(a, b));
+    connect(a, b);
+    await Promise.all([0, 1, 2, 3, 4, 5, 6].map(move));
+    assert.equal(b.view.guests.size, 7);
+  });
+
+  it('are refused by the destination if their source did not wait', async (t) => {
+    const { a, b } = await crowd([16, 16, 16, 16]);
+    t.after(() => stop(a, b));
+    connect(a, b).drop('fenced');
+    const moves = [0, 1, 2, 3].map((at) =>
+      migrate(a, { to: 'b', verify: 'off' }, `m${at}`, { guestName: `vm${at}` }),
+    );
+    await assert.rejects(Promise.race(moves), { code: 'ERR_DWCP_LIMIT', message: /many disks/ });
+  });
+});
+
 it('a held migration leaves its place and its link to others', async () => {
   const { a, b } = await twoNodes({ a: 1, b: 1 });
   connect(a, b);

@@ -143,9 +143,14 @@ export async function launch(
   node: TestNode,
   log: InstantOwnership,
   name: string = 'vm',
+  diskCount: number = 0,
 ): Promise<void> {
   assert.ok(log.apply({ type: 'register', vm: name, host: 'a' }).ok);
-  const guest = node.hypervisor.launch(name, MEMORY_BYTES);
+  const plain = node.hypervisor.launch(name, MEMORY_BYTES);
+  const disks = Array.from({ length: diskCount }, (_, at) => {
+    return { name: `d${at}`, format: 'raw', sizeBytes: 4096, usedBytes: 0 };
+  });
+  const guest = diskCount ? { ...plain, description: { ...plain.description, disks } } : plain;
   await ask<string>(node, (done) => ({ type: 'adopt', guest, epoch: 1, done }));
 }
 

@@ -1,4 +1,6 @@
 /** Decides whether this host may begin a migration, as source or as destination. */
+import { transfersOf } from '../../../protocols/migration/transfers.ts';
+import type { MigrationTerms } from '../../../protocols/migration/types.ts';
 import { drained, shuttingDown } from '../../../protocols/vms/errors.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { GuestTable } from '../guests.ts';
@@ -79,12 +81,15 @@ export class Admission {
   }
 
   /** Why this host cannot receive the VM, or null if it can. */
-  refusalToReceive(guestName: string): DwcpError | null {
+  refusalToReceive(terms: MigrationTerms, from: string): DwcpError | null {
     const { id, maxConcurrentMigrations } = this.#options;
-    return this.isFull() ? limitReached(id, maxConcurrentMigrations) : this.refusalOfVm(guestName);
+    if (this.isFull()) return limitReached(id, maxConcurrentMigrations);
+    // The source has checked this too, but not against a migration that began here meanwhile.
+    const isLinkFull = this.#sessions.isLinkFull(from, transfersOf(terms, 'destination'));
+    return isLinkFull ? linkFull(from, id) : this.refusalOfVm(terms.guestName);
   }
 
-  /** Like `refusalToReceive`, but without the limit of concurrent migrations. */
+  /** Like `refusalToReceive`, but without the limits on concurrent migrations. */
   refusalOfVm(guestName: string): DwcpError | null {
     const { id, view } = this.#options;
     if (view.shutdown !== null) return shuttingDown(id);
@@ -108,6 +113,11 @@ export function limitReached(host: string, max: number): DwcpError {
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Wait for one to end, or raise migrations.concurrent (maxConcurrentMigrations in the library).',
   });
+}
+
+function linkFull(from: string, to: string): DwcpError {
+  const what = `the link between "${from}" and "${to}" carries as many disks as it can`;
+  return new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Wait for one of its migrations to end.' });
 }
 
 /**

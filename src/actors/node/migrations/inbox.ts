@@ -169,7 +169,7 @@ export class NodeInbox {
     if (!decoded.ok) return this.#refuse(peer, migrationId, decoded.error, context);
     const terms = decoded.value;
     const { admission, sessions } = this.#parts;
-    const refusal = admission.refusalToReceive(terms.guestName);
+    const refusal = admission.refusalToReceive(terms, peer);
     if (refusal !== null) return this.#refuse(peer, migrationId, refusal, context);
     const begin = { type: 'asked', terms } as const;
     sessions.spawnDestination({ migrationId, from: peer, begin, arrived: null }, context);

@@ -1,10 +1,13 @@
 /**
  * The queue of outgoing migrations, in request order. A migration begins once both hosts are below
- * their limit of concurrent migrations. Queued migrations are stored durably and survive an agent
- * restart.
+ * their limit of concurrent migrations, and their link has room for its disks. Queued migrations
+ * are stored durably and survive an agent restart.
+ *
+ * It is long because every step of a queued migration changes the same few fields.
  */
 import type { MigrationPhase, MigrationStatus } from '../../../api.ts';
 import { notHeld } from '../../../protocols/migration/source/hold.ts';
+import type { Transfers } from '../../../protocols/migration/transfers.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attemptId } from '../../ids.ts';
 import { NO_TRANSFER } from '../../migration/progress.ts';
@@ -60,6 +63,8 @@ interface QueuedMigration {
    * time.
    */
   isEarly: boolean;
+  /** What the migration needs of its link, if that is why it had to wait. */
+  transfers?: Transfers;
 }
 
 export interface MigrationQueueParts {
@@ -129,6 +134,8 @@ export class MigrationQueue {
 
   /** Begins the migrations that can start now, and fails those that never can. */
   advance(context: NodeContext): void {
+    // Small migrations must not overtake a large one for ever.
+    const fullLinks = new Set<string>();
     for (const move of this.#waiting()) {
       const { migrationId, guestName, options } = move.command;
       const { isUnsettled, begin } = this.#parts;
@@ -139,6 +146,8 @@ export class MigrationQueue {
       if (refusal !== null) continue;
       move.cutAtUs = null;
       move.isEarly = false;
+      if (this.#isLinkFull(move)) fullLinks.add(options.to);
+      if (fullLinks.has(options.to) && move.command.mayWait === true) continue;
       if (!this.#isRoom(options.to, context) || isUnsettled(guestName)) continue;
       if (this.#full.has(options.to)) this.#askLater(options.to, context);
       move.stage = 'running';
@@ -155,6 +164,21 @@ export class MigrationQueue {
   begun(migrationId: string): { readonly command: MigrateCommand; readonly id: string } | null {
     const move = this.#moves.get(migrationId);
     return move ? { command: move.command, id: attemptId(migrationId, move.attempt) } : null;
+  }
+
+  /**
+   * Puts a migration that has begun back in its place, if its link lacks these transfers. How many
+   * it needs is known only once the VM has been described.
+   */
+  waitsForLink(migrationId: string, transfers: Transfers, context: NodeContext): boolean {
+    const move = this.#moves.get(migrationId);
+    if (move?.command.mayWait !== true || !this.#isLinkFull({ ...move, transfers })) return false;
+    move.stage = 'waiting';
+    move.transfers = transfers;
+    this.#parts.sessions.expectNoMore(migrationId);
+    this.#wait(move, context);
+    this.advance(context);
+    return true;
   }
 
   /** Records that the destination was busy. Returns true if the migration will be retried. */
@@ -282,6 +306,12 @@ export class MigrationQueue {
     return context.nowUs() >= (this.#full.get(to) ?? 0) && !this.#parts.admission.isFull();
   }
 
+  #isLinkFull({ command, transfers }: QueuedMigration): boolean {
+    return (
+      transfers !== undefined && this.#parts.sessions.isLinkFull(command.options.to, transfers)
+    );
+  }
+
   #askLater(to: string, context: NodeContext): void {
     const waitUs = this.#parts.options.id < to ? RETRY_US : RETRY_OTHER_US;
     this.#full.set(to, context.nowUs() + waitUs);
@@ -357,6 +387,12 @@ export class MigrationQueue {
       problem: null,
     };
     const busy = this.#full.has(to) ? to : from;
+    const isBehindDisks = this.#waiting().some(
+      (each) => each.command.options.to === to && this.#isLinkFull(each),
+    );
+    const limit = isBehindDisks
+      ? `the link to "${to}" carries as many disks as it can`
+      : `"${busy}" is at its limit of concurrent migrations`;
     const status: MigrationStatus = {
       ...NO_TRANSFER,
       migrationId,
@@ -371,9 +407,7 @@ export class MigrationQueue {
       goodputBytesPerSec: 0,
       maxBandwidth: options.maxBandwidth ?? 0,
       etaMs: null,
-      reason: view.links.has(to)
-        ? `queued: "${busy}" is at its limit of concurrent migrations`
-        : `queued: waiting for a link to "${to}"`,
+      reason: view.links.has(to) ? `queued: ${limit}` : `queued: waiting for a link to "${to}"`,
       hold: hold === true && error === null ? held : null,
       error: faultOf(error),
       receipt: null,

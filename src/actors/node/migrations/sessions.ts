@@ -7,6 +7,11 @@ import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../../ports/hypervisor.ts';
 import { nameOf } from '../../../protocols/migration/destination.ts';
+import {
+  fitOnOneLink,
+  type Transfers,
+  transfersOf,
+} from '../../../protocols/migration/transfers.ts';
 import { heldTransfers } from '../../../protocols/migration/unholdable.ts';
 import type { FrozenCopy } from '../../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
@@ -55,6 +60,7 @@ export interface Session {
   /** Absent for an incoming migration. */
   readonly holdStage?: () => HoldStage | null;
   readonly heldTransfers?: number;
+  readonly transfers: Transfers;
 }
 
 interface SessionState<M> {
@@ -97,6 +103,16 @@ export class SessionTable {
   heldTransfersTo(peer: string): number {
     const toPeer = [...this.#sessions.values()].filter((each) => each.peer === peer);
     return toPeer.reduce((sum, each) => sum + (each.heldTransfers ?? 0), 0);
+  }
+
+  /**
+   * Whether a migration that needs these transfers has to wait for others on the link to `peer`.
+   * It never waits for holds alone, which may last for hours, or wait for it in turn.
+   */
+  isLinkFull(peer: string, needed: Transfers): boolean {
+    const onLink = [...this.#sessions.values()].filter((each) => each.peer === peer);
+    if (onLink.every((each) => this.#isIdle(each))) return false;
+    return !fitOnOneLink([needed, ...onLink.map(({ transfers }) => transfers)]);
   }
 
   /** The incoming migrations that `peer` holds. */
@@ -196,6 +212,7 @@ export class SessionTable {
       copy: () => session?.copy ?? 'unknown',
       holdStage: () => session?.holdStage ?? null,
       heldTransfers: heldTransfers(spec.terms),
+      transfers: transfersOf(spec.terms, 'source'),
       done,
     });
   }
@@ -238,6 +255,7 @@ export class SessionTable {
       guestName,
       ref,
       isResumed: false,
+      transfers: transfersOf(termsIn(begin), 'destination'),
       done: null,
     });
   }
@@ -316,4 +334,10 @@ export class SessionTable {
       log: (what, reason) => log({ vm, migrationId, what }, reason),
     };
   }
+}
+
+/** A migration that was recovered after its switchover has no terms, and copies no more disks. */
+function termsIn(begin: DestinationSpec['begin']): Parameters<typeof transfersOf>[0] {
+  if (begin.type === 'asked') return begin.terms;
+  return 'terms' in begin.record ? begin.record.terms : {};
 }
