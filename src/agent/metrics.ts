@@ -4,7 +4,7 @@
  */
 
 import type { Logger } from 'pino';
-import { Counter, collectDefaultMetrics, Histogram, Registry } from 'prom-client';
+import { Counter, Histogram, Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
 import type { ContentCacheCounters, DwcpNode, MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
@@ -12,6 +12,7 @@ import { addExpirySeries } from './telemetry/expiry.ts';
 import { addFleetSeries } from './telemetry/fleet.ts';
 import { gauge } from './telemetry/gauge.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
+import { addProcessSeries } from './telemetry/process.ts';
 import { addTotals } from './telemetry/totals.ts';
 import { addTrustSeries } from './telemetry/trust.ts';
 
@@ -33,7 +34,7 @@ export interface AgentMetrics {
 
 export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetrics {
   const registry = new Registry();
-  collectDefaultMetrics({ register: registry });
+  const stopSampling = addProcessSeries(registry);
   addGuestSeries(registry, node);
   addPeerSeries(registry, node);
   addGroupSeries(registry, node);
@@ -47,6 +48,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addTotals(registry);
   const subscription = countEvents(registry, node);
   subscription.add(countAnomalies(registry, node, logger));
+  subscription.add(stopSampling);
   return { registry, close: () => subscription.unsubscribe() };
 }
 
