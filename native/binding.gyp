@@ -117,6 +117,7 @@
         'memory/tracking/write_tracking.cc',
         'memory/tracking/written_pages.cc',
         # qemu
+        'binding/process_binding.cc',
         'binding/qemu_binding.cc',
         'binding/qemu_relay_wrap.cc',
         'binding/socket_binding.cc',

@@ -10,6 +10,7 @@ export * from './native/digests.ts';
 export * from './native/disk.ts';
 export * from './native/engine.ts';
 export * from './native/memory.ts';
+export * from './native/processes.ts';
 export * from './native/qemu.ts';
 export * from './native/rdma.ts';
 export * from './native/relay.ts';

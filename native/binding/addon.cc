@@ -6,6 +6,7 @@
 #include "binding/disk_binding.h"
 #include "binding/engine/engine_binding.h"
 #include "binding/memory/memory_binding.h"
+#include "binding/process_binding.h"
 #include "binding/qemu_binding.h"
 #include "binding/rdma_binding.h"
 #include "binding/relay_binding.h"
@@ -23,6 +24,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterDisk(env, exports);
   dwcp::RegisterStorage(env, exports);
   dwcp::RegisterSockets(env, exports);
+  dwcp::RegisterProcesses(env, exports);
   return exports;
 }
 

@@ -12,6 +12,7 @@ import type { DigestAddon } from './digests.ts';
 import type { DiskAddon } from './disk.ts';
 import type { EngineAddon } from './engine.ts';
 import type { MemoryAddon } from './memory.ts';
+import type { ProcessAddon } from './processes.ts';
 import type { QemuAddon } from './qemu.ts';
 import type { RdmaAddon } from './rdma.ts';
 import type { RelayAddon } from './relay.ts';
@@ -23,6 +24,7 @@ type Addon = MemoryAddon &
   CodecAddon &
   CacheAddon &
   AesGcmAddon &
+  ProcessAddon &
   QemuAddon &
   RdmaAddon &
   RelayAddon &

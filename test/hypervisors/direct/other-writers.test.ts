@@ -7,6 +7,7 @@ import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
+import { release } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
@@ -14,9 +15,11 @@ import { acceleratorOf } from '../../../src/hypervisors/vmm/accelerator.ts';
 import { otherWriter } from '../../../src/hypervisors/vmm/direct/other-writers.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
+import { processes } from '../../../src/native.ts';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { kill } from '../kill.ts';
+import { startRamHolder } from './ram-holder.ts';
 
 const qemu = JSON.parse(
   execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
@@ -131,4 +134,23 @@ test("an agent without root does not overlook root's processes", { skip }, async
   assert.equal(await verdict(), 'null', 'a file without a name is safe');
   await map(file.path, 0);
   assert.match(await verdict(), /a process that the agent may not inspect maps its RAM/);
+});
+
+test('a process that maps the RAM is found behind its other shared mappings', async (t) => {
+  const { pid, files } = await startRamHolder(t, 3, 1);
+  const qmp = { ask: async <T>(): Promise<T> => [] as T };
+  for (const file of files) {
+    assert.match((await otherWriter(qmp, process.pid, [file])) ?? '', RegExp(`process ${pid} `));
+  }
+  assert.equal(files.length, 3);
+});
+
+const [major = 0, minor = 0] = release().split('.', 2).map(Number);
+const hasQuery = major > 6 || (major === 6 && minor >= 11);
+
+test('the mappings of an unrelated process need not be read', async (t) => {
+  const [one, other] = [await startRamHolder(t, 2, 1), await startRamHolder(t, 1, 1)];
+  const { inode } = other.files[0] ?? assert.fail();
+  assert.equal(processes.mayShareFile(other.pid, inode), true);
+  assert.equal(processes.mayShareFile(one.pid, inode), !hasQuery);
 });

@@ -7,6 +7,7 @@ import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { readRemarks } from '../../../protocols/migration/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';
+import { ownTurn } from '../../own-turn.ts';
 import { isAlive, pollUntil } from '../../process-fence.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { requireNeeds } from '../../vmm/host/needs.ts';
@@ -34,6 +35,7 @@ export async function checkDestination(
   mayPostcopy: boolean,
   reserved: readonly Target[] = [],
 ): Promise<Remarks | null> {
+  await ownTurn();
   checkArrivingFiles(host, description);
   const { args } = readDestinationTerms(description.launch);
   const refusal = lacksMemory(description.name, ramParts(args, null));

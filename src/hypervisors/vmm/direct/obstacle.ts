@@ -3,6 +3,7 @@
  * shared files that only QEMU writes, and a kernel that tracks QEMU's writes.
  */
 import { DwcpError } from '../../../util/errors.ts';
+import { ownTurn } from '../../own-turn.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import type { QmpAsker } from '../qmp.ts';
 import { SHARED_RAM } from '../ram-arguments.ts';
@@ -27,7 +28,10 @@ export async function directObstacle(
   if ('reason' in ram) return `${ram.reason}; for shared RAM, start QEMU with: ${SHARED_RAM}`;
   const problem = trackingProblem(thisTrackingHost);
   if (problem !== null) return `${problem.reason}. ${problem.fix}`;
-  return (await otherWriter(qmp, pid, ram.files)) ?? tryTracking(pid, ram.files);
+  const writer = await otherWriter(qmp, pid, ram.files);
+  if (writer !== null) return writer;
+  await ownTurn();
+  return tryTracking(pid, ram.files);
 }
 
 /**

@@ -4,7 +4,9 @@
  */
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { processes } from '../../../native.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { ownTurn } from '../../own-turn.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
 import { usageOf } from '../memory.ts';
 import type { QmpAsker } from '../qmp.ts';
@@ -25,6 +27,8 @@ const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/obj
  */
 const LOOK_AGAIN_MS = 100;
 const INIT_PID = 1;
+/** How long the search may hold the event loop. Listing a QEMU's mappings takes a millisecond. */
+const TURN_MS = 3;
 
 /**
  * Checks whether a device or another process could write to the VM's RAM without going through
@@ -39,7 +43,12 @@ export async function otherWriter(
   if (device !== null) return `${device} writes to its RAM, bypassing QEMU`;
   const others = allPids().filter((each) => each !== pid && each !== process.pid);
   const unreadable: number[] = [];
+  let turnEndMs = 0;
   for (const other of others) {
+    if (performance.now() > turnEndMs) {
+      await ownTurn();
+      turnEndMs = performance.now() + TURN_MS;
+    }
     const found = mapsAny(other, files);
     if (found === 'yes') return `process ${other} writes to its RAM, bypassing QEMU`;
     if (found === 'unreadable') unreadable.push(other);
@@ -87,6 +96,7 @@ async function externalDevice(qmp: QmpAsker): Promise<string | null> {
  * inode.
  */
 function mapsAny(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unreadable' {
+  if (!files.some(({ inode }) => processes.mayShareFile(pid, inode))) return 'no';
   try {
     const text = readFileSync(`/proc/${pid}/maps`, 'utf8');
     return files.some(({ device, inode }) => text.includes(` ${device} ${inode} `)) ? 'yes' : 'no';

@@ -1,0 +1,53 @@
+#include "binding/process_binding.h"
+
+#include <fcntl.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdint>
+#include <string>
+
+namespace dwcp {
+namespace {
+
+// `struct procmap_query` of Linux 6.11, which older headers lack.
+struct MapQuery {
+  uint64_t size, flags, address;
+  uint64_t start, end, permissions, page_bytes, offset, inode;
+  uint32_t major, minor, name_bytes, build_id_bytes;
+  uint64_t name, build_id;
+};
+constexpr unsigned long kProcmapQuery = _IOWR('f', 17, MapQuery);
+constexpr uint64_t kShared = 0x08, kCoveringOrNext = 0x10, kFileBacked = 0x20;
+
+// False only if the kernel has gone through all shared mappings, and none is of this inode.
+bool MayShare(int maps, double inode) {
+  for (uint64_t address = 0;;) {
+    MapQuery query = {};
+    query.size = sizeof query;
+    query.flags = kShared | kCoveringOrNext | kFileBacked;
+    query.address = address;
+    if (ioctl(maps, kProcmapQuery, &query) != 0) return errno != ENOENT;
+    if (static_cast<double>(query.inode) == inode) return true;
+    address = query.end;
+  }
+}
+
+// JavaScript function mayShareFile(pid, inode).
+Napi::Value MayShareFile(const Napi::CallbackInfo& info) {
+  const int pid = info[0].As<Napi::Number>();
+  const double inode = info[1].As<Napi::Number>();
+  const int maps = open(("/proc/" + std::to_string(pid) + "/maps").c_str(), O_RDONLY | O_CLOEXEC);
+  const bool may_share = maps < 0 || MayShare(maps, inode);
+  if (maps >= 0) close(maps);
+  return Napi::Boolean::New(info.Env(), may_share);
+}
+
+}  // namespace
+
+void RegisterProcesses(Napi::Env env, Napi::Object exports) {
+  exports.Set("mayShareFile", Napi::Function::New(env, MayShareFile));
+}
+
+}  // namespace dwcp

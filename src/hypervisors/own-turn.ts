@@ -1,0 +1,18 @@
+/**
+ * Gives work that takes milliseconds a turn of the event loop to itself. The checks of several VMs
+ * often become ready together, and in one turn they would hold up Raft's heartbeats.
+ */
+
+const waiting: (() => void)[] = [];
+
+/** Resolves for one caller in each turn, in the order of the calls. */
+export function ownTurn(): Promise<void> {
+  return new Promise((resolve) => {
+    if (waiting.push(resolve) === 1) setImmediate(next);
+  });
+}
+
+function next(): void {
+  waiting.shift()?.();
+  if (waiting.length > 0) setImmediate(next);
+}

@@ -1,0 +1,19 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ownTurn } from '../../src/hypervisors/own-turn.ts';
+
+test('work that becomes ready together runs in order, and the event loop turns in between', async () => {
+  const seen: string[] = [];
+  let turns = 0;
+  const work = async (name: string): Promise<void> => {
+    await ownTurn();
+    seen.push(`${name} in turn ${turns}`);
+  };
+  const count = (): void => {
+    turns += 1;
+    if (seen.length < 3) setImmediate(count);
+  };
+  setImmediate(count);
+  await Promise.all(['a', 'b', 'c'].map(work));
+  assert.deepEqual(seen, ['a in turn 1', 'b in turn 2', 'c in turn 3']);
+});
