@@ -6,7 +6,7 @@
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { textOf } from './vmm/find-process.ts';
-import { filledBytes } from './vmm/memory.ts';
+import { allocatedBytes, type MappedFile, sharedFiles } from './vmm/memory.ts';
 import { ramParts } from './vmm/ram-arguments.ts';
 
 export interface HugePages {
@@ -19,10 +19,21 @@ const POOLS = 'sys/kernel/mm/hugepages';
 /** The names that distributions give the QEMU binary. */
 const QEMU = /^(?:qemu-system-.+|qemu-kvm|kvm)$/;
 const MEMORY_GUEST = 'dwcp-guest';
+const MAY_SHARE_RAM = /memory-backend-(?:file|memfd|shm)|dwcp-guest\0/;
+
+/** What is slow to find out about a VM's process, and lasts as long as it does. */
+interface KnownVm {
+  readonly commandLine: string;
+  readonly promisedBytes: number;
+  files: readonly MappedFile[];
+}
+
+/** The VMs of the last reading, by their directory in `/proc`. */
+let knownVms = new Map<string, KnownVm>();
 
 /** `MemAvailable`, which excludes the pools of huge pages. */
 export function availableBytes(root: string): number {
-  return fieldsBytes(join(root, 'proc/meminfo'), ['MemAvailable']);
+  return fieldBytes(join(root, 'proc/meminfo'), /^MemAvailable:\s+(\d+)/m);
 }
 
 export function hugePages(root: string): readonly HugePages[] {
@@ -43,16 +54,38 @@ export function hugePages(root: string): readonly HugePages[] {
  */
 export function untouchedBytes(root: string): number {
   const pids = namesIn(join(root, 'proc')).map(Number).filter(Number.isInteger);
+  const before = knownVms;
+  knownVms = new Map();
   return pids.reduce((sum, pid) => {
-    const args = textOf(join(root, 'proc', String(pid), 'cmdline'))
-      .split('\0')
-      .slice(0, -1);
-    const promisedBytes = promised(args, pid);
-    if (promisedBytes === 0) return sum;
+    const folder = join(root, 'proc', String(pid));
+    const commandLine = textOf(`${folder}/cmdline`);
+    const known = before.get(folder);
+    const vm = known?.commandLine === commandLine ? known : vmOf(commandLine, pid);
+    if (vm.promisedBytes === 0) return sum;
+    knownVms.set(folder, vm);
     // Pages written into a shared RAM file take memory before they appear in the VM's RSS.
-    const touchedBytes = Math.max(residentBytes(root, pid), filledBytes(pid, root));
-    return sum + Math.max(0, promisedBytes - touchedBytes);
+    const touchedBytes = Math.max(residentBytes(root, pid), filledBytesOf(vm, pid, root));
+    return sum + Math.max(0, vm.promisedBytes - touchedBytes);
   }, 0);
+}
+
+function vmOf(commandLine: string, pid: number): KnownVm {
+  const promisedBytes = promised(commandLine.split('\0').slice(0, -1), pid);
+  return { commandLine, promisedBytes, files: [] };
+}
+
+/** Searches the process again unless the known files are still open, and hold all its RAM. */
+function filledBytesOf(vm: KnownVm, pid: number, root: string): number {
+  if (!MAY_SHARE_RAM.test(vm.commandLine)) return 0;
+  const coveredBytes = vm.files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  const known = coveredBytes >= vm.promisedBytes ? allocatedBytes(vm.files) : null;
+  if (known !== null) return known;
+  try {
+    vm.files = sharedFiles(pid, root);
+  } catch {
+    vm.files = []; // The process is gone, or not ours to inspect.
+  }
+  return allocatedBytes(vm.files) ?? 0;
 }
 
 function promised([program = '', ...args]: readonly string[], pid: number): number {
@@ -64,14 +97,12 @@ function promised([program = '', ...args]: readonly string[], pid: number): numb
 }
 
 function residentBytes(root: string, pid: number): number {
-  return fieldsBytes(join(root, `proc/${pid}/status`), ['VmRSS']);
+  return fieldBytes(join(root, `proc/${pid}/status`), /^VmRSS:\s+(\d+)/m);
 }
 
-/** Sums fields that the kernel reports in kB, and returns bytes; 0 if the file is gone. */
-function fieldsBytes(path: string, fields: readonly string[]): number {
-  const lines = textOf(path).split('\n');
-  const values = lines.filter((line) => fields.includes(line.split(':')[0] ?? ''));
-  return values.reduce((sum, line) => sum + Number(line.split(/\s+/)[1]), 0) * 1024;
+/** A field that the kernel reports in kB, in bytes; 0 if the file is gone. */
+function fieldBytes(path: string, field: RegExp): number {
+  return Number(field.exec(textOf(path))?.[1] ?? 0) * 1024;
 }
 
 function namesIn(folder: string): readonly string[] {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, test } from 'node:test';
@@ -9,6 +9,7 @@ import {
   lacksMemory,
   reserveMemory,
 } from '../../src/hypervisors/free-memory.ts';
+import { deviceName } from '../../src/hypervisors/vmm/memory.ts';
 
 const GIB = 2 ** 30;
 const KIB_PER_GIB = 2 ** 20;
@@ -77,6 +78,31 @@ test('what any VM of the host was promised and has not touched is no room, whoev
     { args: ['grep', '-m', '50000', 'qemu-system-x86_64'], touchedGib: 0 },
   ]);
   assert.equal(freeMemoryBytes(root), (100 - 5 - 0 - 5 - 1) * GIB);
+});
+
+test("a VM's mappings are searched until its RAM file is found, and again if that is gone", () => {
+  const backend = ['-object', 'memory-backend-file,id=ram,size=1M,share=on,mem-path=/dev/shm'];
+  const args = ['qemu-system-x86_64', ...backend, '-machine', 'q35,memory-backend=ram'];
+  const root = host(1, [{ args, touchedGib: 0 }]);
+  const fd = (number: number): string => join(root, `proc/1/fd/${number}`);
+  const untouchedKib = (): number => (GIB - freeMemoryBytes(root)) / 1024;
+  const fill = (kib: number): void => plant(root, 'proc/1/fd/7', 'x'.repeat(kib * 1024));
+  const map = (number: number): void => {
+    const { dev, ino } = statSync(fd(number));
+    plant(root, 'proc/1/maps', `100000-200000 rw-s 00000000 ${deviceName(dev)} ${ino}\n`);
+  };
+  fill(256);
+  plant(root, 'proc/1/maps', '');
+  assert.equal(untouchedKib(), 1024, 'QEMU is still starting');
+  map(7);
+  assert.equal(untouchedKib(), 768);
+  rmSync(join(root, 'proc/1/maps'));
+  fill(512);
+  assert.equal(untouchedKib(), 512, 'the file is known');
+  renameSync(fd(7), fd(8));
+  fill(1024);
+  map(8);
+  assert.equal(untouchedKib(), 512, 'another file has its descriptor');
 });
 
 test('VMs with huge pages take those, and no other memory', () => {

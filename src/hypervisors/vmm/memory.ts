@@ -1,5 +1,5 @@
 /** The files in which a QEMU process shares its guest's RAM, found from outside of the process. */
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { readdirSync, readFileSync, type Stats, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readPieces } from '../../native.ts';
 import { withFile } from '../image-files.ts';
@@ -22,11 +22,21 @@ export interface MappedFile {
 /** The bytes allocated in a QEMU's shared RAM files. 0 when the RAM is private or the process is gone. */
 export function filledBytes(pid: number, root: string = '/'): number {
   try {
-    const filled = sharedFiles(pid, root).map(({ path }) => statSync(path).blocks * BLOCK_BYTES);
-    return filled.reduce((sum, bytes) => sum + bytes, 0);
+    return allocatedBytes(sharedFiles(pid, root)) ?? 0;
   } catch {
     return 0;
   }
+}
+
+/** The bytes allocated in these files. Null if one of the paths no longer leads to its file. */
+export function allocatedBytes(files: readonly MappedFile[]): number | null {
+  let bytes = 0;
+  for (const file of files) {
+    const found = statOf(file.path, file);
+    if (found === null) return null;
+    bytes += found.blocks * BLOCK_BYTES;
+  }
+  return bytes;
 }
 
 /** The kernel walks all page tables to write this file, which is too slow for the event loop. */
@@ -51,7 +61,7 @@ export function sharedFiles(pid: number, root: string = '/'): readonly MappedFil
   const folder = join(root, 'proc', String(pid));
   const open = readdirSync(join(folder, 'fd')).map((fd) => join(folder, 'fd', fd));
   return mappings(join(folder, 'maps')).flatMap((mapping) => {
-    const path = open.find((each) => isFile(each, mapping));
+    const path = open.find((each) => statOf(each, mapping) !== null);
     return path === undefined ? [] : [{ ...mapping, path }];
   });
 }
@@ -79,12 +89,13 @@ function mappings(path: string): readonly Mapping[] {
   return found;
 }
 
-function isFile(path: string, { device, inode }: Mapping): boolean {
+/** Null unless `path` leads to the mapped file. */
+function statOf(path: string, { device, inode }: Mapping): Stats | null {
   try {
-    const { dev, ino } = statSync(path);
-    return ino === inode && deviceName(dev) === device;
+    const found = statSync(path);
+    return found.ino === inode && deviceName(found.dev) === device ? found : null;
   } catch {
-    return false; // Closed meanwhile.
+    return null; // Closed meanwhile.
   }
 }
 
