@@ -55,11 +55,21 @@ export interface VolumeHost {
   /** Equal for agents under one kernel and with one set of mounts, as in the demo. */
   readonly machine: string;
   find(file: string, done: Completion<FoundVolume | null>): void;
+  /**
+   * A cheaper look than `find`, for a regular file. True if the path still leads to `localId`, and
+   * the probe, unless it is null, is still valid. False tells nothing.
+   */
+  isUnchanged?(file: string, known: KnownFile, done: Completion<boolean>): void;
   /** Durably adds a new token beside the file. The volume itself is never written. */
   writeProbe(file: string, purpose: ProbePurpose, done: Completion<string | null>): void;
   sample(file: string, depth: SampleDepth, done: Completion<Samples | null>): void;
   /** The disks and backing files of all domains of this host's libvirt, managed or not. */
   domainFiles?(): readonly DomainFile[];
+}
+
+export interface KnownFile {
+  readonly localId: string;
+  readonly probe: string | null;
 }
 
 export interface DomainFile {

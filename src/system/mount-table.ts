@@ -9,6 +9,9 @@ const UNIT_DIRECTORIES = [
   '/usr/local/lib/systemd/system',
 ];
 
+/** The table is read for every look at a disk, and seldom changes. */
+let lastMounts = { table: null as string | null, rows: rowsOf(null) };
+
 /** The mount points of /etc/fstab and of the administrator's mount units. */
 export function configuredMounts(host: HostFiles): readonly string[] {
   const inFstab = rowsOf(host.readText('/etc/fstab')).map(([, point = '']) => point);
@@ -31,8 +34,9 @@ export function mountedTypes(host: HostFiles): ReadonlyMap<string, string> {
 
 /** The device or server that is mounted above `file`. Empty for the root file system. */
 export function mountSourceOf(host: HostFiles, file: string): string {
-  const rows = rowsOf(host.readText('/proc/self/mounts'));
-  return rows.findLast(([, point]) => file.startsWith(`${point}/`))?.[0] ?? '';
+  const table = host.readText('/proc/self/mounts');
+  if (table !== lastMounts.table) lastMounts = { table, rows: rowsOf(table) };
+  return lastMounts.rows.findLast(([, point]) => file.startsWith(`${point}/`))?.[0] ?? '';
 }
 
 /** Both tables are in the format of fstab(5), which writes a blank as `\040`. */

@@ -5,12 +5,23 @@
  */
 
 import { z } from 'zod';
-import { findVolume, identify, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
+import {
+  findVolume,
+  identify,
+  isUnchanged,
+  samplesOf,
+} from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
-import type { LoggedVolumes, NamedVolume, UsedVolume, VolumeHost } from '../../ports/volumes.ts';
+import type {
+  FoundVolume,
+  LoggedVolumes,
+  NamedVolume,
+  UsedVolume,
+  VolumeHost,
+} from '../../ports/volumes.ts';
 import { isDeclaredShared, writtenFiles } from '../../protocols/libvirt/definition.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
@@ -23,7 +34,12 @@ import {
   volumesToCheck,
   wrongVolume,
 } from '../../protocols/volumes/boot.ts';
-import { isIdentified, needsRenewal, recognise } from '../../protocols/volumes/identity.ts';
+import {
+  hasSameInode,
+  isIdentified,
+  needsRenewal,
+  recognise,
+} from '../../protocols/volumes/identity.ts';
 import { type Completion, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
@@ -277,6 +293,7 @@ export class VolumeRegistry {
     const isCeph = isCephImage(file);
     // Asking Ceph takes a process, and an open image keeps its id.
     if (isCeph && before && isIdentified(before.identity)) return before;
+    if (before && (yield* isUnchanged(this.#host, before, localIds.get(file)))) return before;
     const found = isCeph ? null : yield* findVolume(this.#host, file);
     const [volume] =
       isCeph || before === undefined || needsRenewal(before.identity, found, localIds.get(file))
@@ -284,8 +301,10 @@ export class VolumeRegistry {
         : [before];
     if (volume === undefined) return undefined;
     identified.set(file, volume);
-    if (found && (volume !== before || recognise(volume.identity, found) === 'same'))
-      localIds.set(file, found.localId);
+    const isSame = (now: FoundVolume): boolean =>
+      recognise(volume.identity, now) === 'same' ||
+      (volume.identity.probe === null && hasSameInode(volume.identity, now.identity));
+    if (found && (volume !== before || isSame(found))) localIds.set(file, found.localId);
     return volume;
   }
 

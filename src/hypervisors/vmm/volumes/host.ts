@@ -2,7 +2,7 @@
 
 import { statSync } from 'node:fs';
 import { realpath, stat } from 'node:fs/promises';
-import type { FoundVolume, VolumeHost } from '../../../ports/volumes.ts';
+import type { FoundVolume, KnownFile, VolumeHost } from '../../../ports/volumes.ts';
 import { cephImageOf } from '../../../protocols/vmm/disks/ceph-names.ts';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { systemClock } from '../../../system/clock.ts';
@@ -14,7 +14,7 @@ import { nullUnlessFailed } from '../../failed-reads.ts';
 import { type CephAccess, findCephImage } from './ceph.ts';
 import { issuedNames, labelOf, loopFile, writesTo } from './devices.ts';
 import { OneAtATime } from './one-at-a-time.ts';
-import { inodeOf, readProbes, writeProbe } from './probes.ts';
+import { hasProbe, inodeOf, readProbes, writeProbe } from './probes.ts';
 import { sampleVolume } from './samples.ts';
 
 interface Resolved {
@@ -37,6 +37,11 @@ export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
       if (image === null) return onVolume(file, find, done);
       complete(() => findCephImage(image, ceph), done);
     },
+    isUnchanged: (file, known, done) =>
+      complete(
+        () => perStorage.run(storageOf(file), () => isUnchanged(file, known)).catch(() => false),
+        done,
+      ),
     writeProbe: (file, purpose, done) =>
       onVolume(
         file,
@@ -62,6 +67,11 @@ function onVolume<T>(
 /** The device, or the server or disk of the file's mount. It is found without touching that storage. */
 function storageOf(file: string): string {
   return file.startsWith('/dev/') ? file : mountSourceOf(HOST_FILES, file).replace(/:\/.*/, '');
+}
+
+async function isUnchanged(file: string, { localId, probe }: KnownFile): Promise<boolean> {
+  const { dev, ino } = await stat(file, { bigint: true });
+  return `${dev} ${ino}` === localId && (probe === null || hasProbe(file, probe));
 }
 
 async function resolve(file: string): Promise<Resolved | null> {

@@ -13,6 +13,16 @@ export function findVolume(host: VolumeHost, file: string): Steps<FoundVolume | 
   return call((done) => host.find(file, done));
 }
 
+/** False if that cannot be told cheaply. `localId` is from an earlier `findVolume`. */
+export function* isUnchanged(
+  host: VolumeHost,
+  { file, identity: { isDevice, probe } }: NamedVolume,
+  localId: string | undefined,
+): Steps<boolean> {
+  if (host.isUnchanged === undefined || localId === undefined || isDevice) return false;
+  return yield* call<boolean>((done) => host.isUnchanged?.(file, { localId, probe }, done));
+}
+
 export function samplesOf(
   host: VolumeHost,
   file: string,

@@ -15,6 +15,7 @@ import { OneAtATime } from './one-at-a-time.ts';
 const TOKENS_KEPT = 32;
 const BYTES_MAX = 4096;
 const NO_INODE = '-';
+const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 /** The `statfs(2)` magic numbers of file systems that may number their inodes for each mount. */
 const UNSTABLE_INODES = {
   cifs: 0xff534d42,
@@ -39,16 +40,28 @@ export async function readProbes(image: string): Promise<readonly string[] | nul
   // also makes an NFS client forget that the probe was absent.
   const [directory, own] = [await mountOf(dirname(image)), await mountOf(image)];
   if (directory !== null && own !== null && directory !== own) return null;
-  const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-  return withFile(probeOf(image), flags, async (probe) => {
-    const { buffer, bytesRead } = await probe.read(Buffer.alloc(BYTES_MAX), 0, BYTES_MAX, 0);
-    const [written, ...tokens] = buffer.toString('latin1', 0, bytesRead).split('\n');
+  return withFile(probeOf(image), READ_FLAGS, async (probe) => {
+    const [written, ...tokens] = await linesOf(probe);
     const actual = await inodeLine(probe, image);
     return written === actual || [written, actual].includes(NO_INODE) ? tokens : [];
   }).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'EIO') throw error;
     return error.code === 'ENOENT' ? [] : null;
   });
+}
+
+/** Whether a valid probe beside `image` holds `token`. Rejects if it cannot be read. */
+export function hasProbe(image: string, token: string): Promise<boolean> {
+  return withFile(probeOf(image), READ_FLAGS, async (probe) => {
+    const [written, ...tokens] = await linesOf(probe);
+    if (!tokens.includes(token)) return false;
+    return written === NO_INODE || written === String((await probe.stat({ bigint: true })).ino);
+  });
+}
+
+async function linesOf(probe: FileHandle): Promise<readonly string[]> {
+  const { buffer, bytesRead } = await probe.read(Buffer.alloc(BYTES_MAX), 0, BYTES_MAX, 0);
+  return buffer.toString('latin1', 0, bytesRead).split('\n');
 }
 
 export function writeProbe(image: string, purpose: ProbePurpose): Promise<string | null> {

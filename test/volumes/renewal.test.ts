@@ -1,0 +1,86 @@
+/** The periodic look at the volumes of a running VM. */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import type { ShelfParts } from '../../src/actors/consensus/shelf.ts';
+import { VolumeRegistry } from '../../src/actors/volumes/registry.ts';
+import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
+import type { Guest } from '../../src/ports/hypervisor.ts';
+import type { VolumeHost } from '../../src/ports/volumes.ts';
+import { systemRandom } from '../../src/system/random.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { until } from '../util/until.ts';
+
+function runVm(t: TestContext, isShared: boolean) {
+  const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-renewal-'));
+  t.after(() => fs.rmSync(root, { recursive: true, force: true }));
+  const file = join(root, 'disk');
+  fs.writeFileSync(file, 'data');
+  const real = realVolumeHost();
+  const counts = { minutes: 0, readings: 0, finds: 0, records: 0 };
+  const nowUs = (): number => {
+    counts.readings += 1;
+    return counts.minutes * 60e6;
+  };
+  const host: VolumeHost = {
+    ...real,
+    clock: { ...real.clock, nowUs },
+    find: (path, done) => {
+      counts.finds += 1;
+      real.find(path, done);
+    },
+  };
+  const byKey = new Map<string, object>();
+  const machine = {
+    documents: { byKey, draftsOf: () => [] },
+    histories: { get: () => ({ lastOwner: 'a', revision: 1 }) },
+    charter: { era: { engine: 'raft' } },
+  };
+  const propose = (put: { key: string }, _: number, done: Completion<unknown>): void => {
+    counts.records += 1;
+    byKey.set(put.key, put);
+    done(succeeded({ ok: true }));
+  };
+  const parts = { self: 'a', applied: { machine }, ownership: { propose }, random: systemRandom() };
+  const registry = new VolumeRegistry(parts as unknown as ShelfParts, host, () => assert.fail());
+  const guest = { reference: { name: 'vm', kind: 'qemu' } } as Guest;
+  const images = [{ drive: 'vda', file, format: 'raw', backingFiles: [], isShared }];
+  /** Lets a minute pass, and returns the work of the look that is then due. */
+  const look = async (): Promise<{ finds: number; records: number }> => {
+    Object.assign(counts, { minutes: counts.minutes + 1, finds: 0, records: 0 });
+    registry.keepCurrent(guest, images);
+    const { readings } = counts;
+    await until(() => counts.readings > readings, 'the next look is scheduled');
+    return { finds: counts.finds, records: counts.records };
+  };
+  return { look, probe: join(root, '.disk.dwcp') };
+}
+
+for (const isShared of [true, false]) {
+  test(`an unchanged ${isShared ? 'shared' : 'local'} file is not examined again`, async (t) => {
+    const { look } = runVm(t, isShared);
+    assert.equal((await look()).records, 1);
+    assert.deepEqual(await look(), { finds: 0, records: 0 });
+  });
+}
+
+const DAMAGE: Readonly<Record<string, (probe: string) => void>> = {
+  deleted: (probe) => fs.rmSync(probe),
+  'without its token': (probe) => fs.writeFileSync(probe, String(fs.statSync(probe).ino)),
+  'replaced by its copy': (probe) => {
+    fs.copyFileSync(probe, `${probe}.copy`);
+    fs.renameSync(`${probe}.copy`, probe);
+  },
+};
+
+for (const [how, damage] of Object.entries(DAMAGE)) {
+  test(`a probe that is ${how} is renewed at the next look`, async (t) => {
+    const { look, probe } = runVm(t, true);
+    await look();
+    damage(probe);
+    assert.equal((await look()).records, 1);
+    assert.deepEqual(await look(), { finds: 0, records: 0 });
+  });
+}
