@@ -1,8 +1,29 @@
 /** The drivers' records on the host's own file system. */
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname } from 'node:path';
 import type { RecordFiles } from '../ports/storage.ts';
 import { syncPath } from './image-files.ts';
+
+let failedStats = 0;
+
+/** A text that changes whenever the record does, and costs far less than reading it. */
+export function versionOf(path: string): string {
+  try {
+    const found = statSync(path, { throwIfNoEntry: false });
+    return found ? `${found.ino}:${found.size}:${found.ctimeMs}` : 'absent';
+  } catch {
+    failedStats += 1;
+    return `unknown:${failedStats}`;
+  }
+}
 
 /** Only the owner may read them, because some hold the passwords of consoles. */
 export const HOST_RECORDS: RecordFiles = {

@@ -69,6 +69,9 @@ export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
  * threads do not count: `dwcp-release` lets them run, and they cannot run the VM.
  */
 export function allThreadsStopped(identity: ProcessIdentity): boolean {
+  // The main thread of a VM that is not frozen settles the question, however many others it has.
+  const main = readStat(`/proc/${identity.pid}/stat`);
+  if (main !== null && main.state !== 'T' && !hasEnded(main)) return false;
   const threads = threadsOf(identity);
   const isHarmless = ({ stat, isCeph }: Thread): boolean =>
     isCeph || (stat !== null && (stat.state === 'T' || hasEnded(stat)));

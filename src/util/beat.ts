@@ -7,9 +7,12 @@ export function nextBeatUs(nowUs: number, periodUs: number): number {
   return (Math.round(nowUs / periodUs) + 1) * periodUs;
 }
 
-/** The first multiple of `periodUs` after now, for work that must not wait longer than a period. */
-export function firstBeatUs(nowUs: number, periodUs: number): number {
-  return (Math.floor(nowUs / periodUs) + 1) * periodUs;
+/**
+ * The first multiple of `periodUs` after now, for work that must not wait longer than a period.
+ * `offsetUs` shifts all beats.
+ */
+export function firstBeatUs(nowUs: number, periodUs: number, offsetUs = 0): number {
+  return (Math.floor((nowUs - offsetUs) / periodUs) + 1) * periodUs + offsetUs;
 }
 
 /** The delay until `nextBeatUs`, for a timer outside the actors. Their clock starts with the process too. */

@@ -25,6 +25,11 @@ const POLL_INTERVAL_US = 200_000;
 /** For the changes that no event reports, such as a hot-plugged device that blocks migration. */
 const POLL_ALL_EVERY_US = 3_000_000;
 /**
+ * How many VMs share a beat before the next one is used. Asking all at once would wake all their
+ * QEMUs, which then keep the agent from the processor.
+ */
+const VMS_PER_BEAT = 7;
+/**
  * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
  * and block the command that resumes the VM.
  */
@@ -40,7 +45,7 @@ export class GuestTable {
   readonly #reports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #openLooks = new WeakMap<Guest, number>();
-  #pollAllUs = 0;
+  #polledUs = -POLL_ALL_EVERY_US;
 
   constructor(options: NodeActorOptions, insist: Insist) {
     this.#options = options;
@@ -198,7 +203,8 @@ export class GuestTable {
     this.#options.view.machines.set(name, guest.description.machine);
     const idle = { migrationId: null, isGone: false, needsResume: false };
     if (this.#guests.size === 0) this.#pollLater(context);
-    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, ...idle });
+    const offsetUs = this.#freeOffsetUs();
+    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, offsetUs, ...idle });
     context.effect(() => this.#options.offNotes.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void exited(null)));
@@ -212,7 +218,7 @@ export class GuestTable {
    */
   received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     this.manage(guest, epoch, context, state);
-    this.#reports.poll({ guest, epoch }, context);
+    this.#reports.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
   }
 
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
@@ -289,13 +295,24 @@ export class GuestTable {
   }
 
   #poll(context: NodeContext): void {
-    const pollsAll = context.nowUs() >= this.#pollAllUs;
-    if (pollsAll) this.#pollAllUs = firstBeatUs(context.nowUs(), POLL_ALL_EVERY_US);
+    const [lastUs, nowUs] = [this.#polledUs, context.nowUs()];
+    this.#polledUs = nowUs;
     for (const managed of this.#guests.values()) {
-      if (pollsAll || !this.#isUnchanged(managed)) this.#look(managed.guest, context);
+      const isDue = nowUs >= firstBeatUs(lastUs, POLL_ALL_EVERY_US, managed.offsetUs);
+      if (isDue || !this.#isUnchanged(managed)) this.#look(managed.guest, context);
       if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
+  }
+
+  /** The first beat that has room for another VM. Offsets beyond a period wrap around. */
+  #freeOffsetUs(): number {
+    const counts = new Map<number, number>();
+    for (const { offsetUs } of this.#guests.values())
+      counts.set(offsetUs, (counts.get(offsetUs) ?? 0) + 1);
+    let offsetUs = 0;
+    while (counts.get(offsetUs) === VMS_PER_BEAT) offsetUs += POLL_INTERVAL_US;
+    return offsetUs;
   }
 
   #isUnchanged(managed: ManagedGuest): boolean {

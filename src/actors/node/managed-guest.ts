@@ -13,6 +13,8 @@ export interface ManagedGuest {
   recordedEpoch: number;
   /** The VM's current outgoing migration, or null. */
   migrationId: string | null;
+  /** Shifts the VM's periodic checks against those of other VMs. */
+  readonly offsetUs: number;
   isGone: boolean;
   /** An operator asked to stop the VM, so its exit is not reported as a fault. */
   isStopping?: true;

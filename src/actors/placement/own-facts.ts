@@ -33,6 +33,9 @@ export interface OwnFactsParts {
   readonly rates: LinkRates;
 }
 
+/** Built once for all VMs, because a running plan asks for the facts several times a second. */
+const featureSets = new WeakMap<readonly string[], ReadonlySet<string>>();
+
 export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
   const { self: name, labels, limits, movesMax, view, plans } = parts;
   const { memoryBytes: present, machine: hardware } = parts.gauge(nowUs);
@@ -106,8 +109,10 @@ export function withNeeds(
 ): VmFacts {
   const { cpu = null, blocker = null } = needs ?? {};
   const held = vm.held ?? (blocker === null ? null : `QEMU cannot migrate the VM: ${blocker}`);
-  const listed = new Set(cpu === null ? [] : own[cpu.kind]);
-  if (cpu === null || listed.size === 0) return { ...vm, held };
+  const names = cpu && own[cpu.kind];
+  if (cpu === null || !names?.length) return { ...vm, held };
+  const listed = featureSets.get(names) ?? new Set(names);
+  featureSets.set(names, listed);
   return {
     ...vm,
     held,

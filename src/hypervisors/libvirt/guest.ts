@@ -49,6 +49,8 @@ export class DomainGuest implements Guest {
   readonly #queue: (() => void)[] = [];
   #isMigrating = false;
   #isKilled = false;
+  /** The images are asked for every second, and the XML seldom changes. */
+  #lastImages: { readonly source: string; readonly images: readonly OpenImage[] } | null = null;
 
   constructor(domain: Domain, arrivesDirectly = false) {
     const { name, memoryBytes } = domain.reference;
@@ -177,11 +179,15 @@ export class DomainGuest implements Guest {
   }
 
   *#images(): Steps<readonly OpenImage[]> {
-    const live = parseXml(yield* this.#xml(0));
+    const xml = yield* this.#xml(0);
     // libvirtd answers for a domain that is off too.
     const exit = this.#domain.exitError();
     if (exit !== null) throw exit;
-    return imagesOf(live, this.#domain.note.sharedDisks ?? []);
+    const declared = this.#domain.note.sharedDisks ?? [];
+    const source = `${JSON.stringify(declared)}${xml}`;
+    if (this.#lastImages?.source !== source)
+      this.#lastImages = { source, images: imagesOf(parseXml(xml), declared) };
+    return this.#lastImages.images;
   }
 
   #xml(flags: number): Steps<string> {

@@ -8,7 +8,7 @@ import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { HOST_RECORDS } from '../host-records.ts';
+import { HOST_RECORDS, versionOf } from '../host-records.ts';
 import { ifPresent, listRecordFiles, type RecordRead, readRecordFile } from '../record-file.ts';
 import { SELDOM } from '../vmm/parse-options.ts';
 import { guestsDirectory } from '../vmm/run-directory.ts';
@@ -73,6 +73,11 @@ export class RunRecords {
    */
   released(): RecordRead<QemuRecord> {
     return this.#read(RELEASED, parseRecord);
+  }
+
+  /** Only for records on the host's own file system. */
+  guestVersion(): string {
+    return versionOf(this.#path(RECORD));
   }
 
   writeGuest(record: QemuRecord): void {

@@ -17,6 +17,8 @@ import type { VolumeRegistry } from '../../volumes/registry.ts';
 interface Run {
   readonly guest: Guest;
   readonly epoch: number;
+  /** Shifts the VM's checks against those of other VMs. */
+  readonly offsetUs?: number;
 }
 
 export type ReportNews =
@@ -129,12 +131,12 @@ export class RunReports {
     return this.#ownership.history(guest.reference.name) !== null;
   }
 
-  #check({ guest, epoch }: Run, context: Context): void {
-    const run = { guest, epoch };
+  #check({ guest, epoch, offsetUs = 0 }: Run, context: Context): void {
+    const run = { guest, epoch, offsetUs };
     const reporting = this.#reporting(run);
     if (reporting.served !== null || !this.#takesReports(run)) return;
     reporting.served = reporting.waiting.splice(0);
-    reporting.nextCheckUs = firstBeatUs(context.nowUs(), CHECK_EVERY_US);
+    reporting.nextCheckUs = firstBeatUs(context.nowUs(), CHECK_EVERY_US, offsetUs);
     const read = context.completion<readonly OpenImage[]>((outcome) => {
       return { type: 'imagesRead', run, outcome };
     });

@@ -22,12 +22,18 @@ interface SpiceServer {
   readonly 'tls-port'?: number;
 }
 
+/** The consoles are read every few seconds, and a command line never changes. */
+const knownProtocols = new WeakMap<readonly string[], readonly string[]>();
+
 /** The consoles as URLs, such as `vnc://10.0.0.2:5901`. */
 export async function readConsoles(
   qmp: QmpAsker,
   args: readonly string[],
 ): Promise<readonly string[]> {
-  const protocols = readCommandLine(args).map((option) => consoleOf(option)?.protocol);
+  const protocols =
+    knownProtocols.get(args) ??
+    readCommandLine(args).flatMap((option) => consoleOf(option)?.protocol ?? []);
+  knownProtocols.set(args, protocols);
   const urls: string[] = [];
   const displays = protocols.includes('VNC') ? await readDisplays(qmp) : [];
   for (const { host, service, family, websocket } of displays.flatMap(({ server }) => server)) {

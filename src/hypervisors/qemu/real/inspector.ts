@@ -52,7 +52,7 @@ import { readBlocks } from '../runtime/blocks.ts';
 import { describeRunTime } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
 import { changeSince, type Watched } from '../runtime/watch.ts';
-import { readTpmRecord, stateOf } from '../tpm/record.ts';
+import { readTpmRecord, stateOf, tpmRecordVersion } from '../tpm/record.ts';
 import { describeTpm } from '../tpm/terms.ts';
 
 export class RealInspector implements QemuInspector {
@@ -62,6 +62,7 @@ export class RealInspector implements QemuInspector {
   readonly #directUnderKvm: boolean;
   #cpu: GuestCpu | null = null;
   #snapshot: Promise<QmpAsker> | null = null;
+  #places: (ImagePlaces & { readonly version: string }) | null = null;
 
   constructor(process: RealQemuProcess, record: QemuRecord, directUnderKvm: boolean) {
     this.#process = process;
@@ -192,10 +193,23 @@ export class RealInspector implements QemuInspector {
     return commandLine(this.#pid);
   }
 
+  /** Asked for every second, so it is read again only after a record has been written. */
   imagePlaces(): ImagePlaces {
+    const { runDirectory } = this.#process;
+    const run = new RunRecords(runDirectory);
+    const version = `${run.guestVersion()} ${tpmRecordVersion(runDirectory)}`;
+    if (this.#places?.version === version) return this.#places;
+    const record = ifPresent(run.guest());
+    const places = this.#placesOf(record ?? this.#record);
+    // A read that failed may succeed next time.
+    this.#places = record === null ? null : { ...places, version };
+    return places;
+  }
+
+  #placesOf({ sharedDisks }: QemuRecord): ImagePlaces {
     const folder = folderOf(this.#pid);
     const resolve = (file: string): string => placed(file, folder);
-    const sharedFiles = new Set(this.#recordNow().sharedDisks.map(resolve));
+    const sharedFiles = new Set(sharedDisks.map(resolve));
     const tpm = readTpmRecord(this.#process.runDirectory, this.#pid);
     const tpmDirectory = stateOf(tpm)?.directory ?? null;
     return { resolve, sharedFiles, tpmDirectory };

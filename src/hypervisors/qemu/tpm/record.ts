@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
 import { isThere } from '../../failed-reads.ts';
-import { HOST_RECORDS } from '../../host-records.ts';
+import { HOST_RECORDS, versionOf } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-fence.ts';
 import { type RecordRead, readRecordFile } from '../../record-file.ts';
 import { commandLine, folderOf } from '../../vmm/find-process.ts';
@@ -47,6 +47,10 @@ export function readTpmRecord(runDirectory: string, pid: number): TpmRecord | nu
   const swtpm = socket === null ? null : servingAt(socket, pid);
   if (swtpm === null) throw read.error;
   return swtpm;
+}
+
+export function tpmRecordVersion(runDirectory: string): string {
+  return versionOf(join(runDirectory, RECORD));
 }
 
 function examine(runDirectory: string): RecordRead<TpmRecord> {

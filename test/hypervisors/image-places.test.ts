@@ -1,0 +1,32 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import type { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
+import { RealInspector } from '../../src/hypervisors/qemu/real/inspector.ts';
+import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
+import { writeTpmRecord } from '../../src/hypervisors/qemu/tpm/record.ts';
+
+test("the places of a VM's images are read again when a record changes, and only then", (t) => {
+  const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-places-'));
+  t.after(() => rmSync(runDirectory, { recursive: true }));
+  const run = new RunRecords(runDirectory);
+  const record = { qmpPath: '', memoryBytes: 4096, machine: {}, args: [], sharedDisks: ['/a'] };
+  run.writeGuest(record);
+  const qemu = { runDirectory, reference: { pid: process.pid } } as RealQemuProcess;
+  const inspector = new RealInspector(qemu, record, true);
+  assert.equal(inspector.imagePlaces().sharedFiles, inspector.imagePlaces().sharedFiles);
+
+  run.writeGuest({ ...record, sharedDisks: ['/b'] });
+  assert.deepEqual([...inspector.imagePlaces().sharedFiles], ['/b']);
+
+  writeTpmRecord(runDirectory, {
+    process: { pid: 1, startTicks: 1 },
+    version: '2.0',
+    statePath: '/tpm',
+    keys: [],
+    handsOverLock: false,
+  });
+  assert.equal(inspector.imagePlaces().tpmDirectory, '/tpm');
+});
