@@ -10,7 +10,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';
-import { isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
+import { freeOffsetUs, isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
   GuestNews,
   GuestNoted,
@@ -24,11 +24,6 @@ import { type NodeActorOptions, reportFault } from './options.ts';
 const POLL_INTERVAL_US = 200_000;
 /** For the changes that no event reports, such as a hot-plugged device that blocks migration. */
 const POLL_ALL_EVERY_US = 3_000_000;
-/**
- * How many VMs share a beat before the next one is used. Asking all at once would wake all their
- * QEMUs, which then keep the agent from the processor.
- */
-const VMS_PER_BEAT = 7;
 /**
  * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
  * and block the command that resumes the VM.
@@ -203,7 +198,7 @@ export class GuestTable {
     this.#options.view.machines.set(name, guest.description.machine);
     const idle = { migrationId: null, isGone: false, needsResume: false };
     if (this.#guests.size === 0) this.#pollLater(context);
-    const offsetUs = this.#freeOffsetUs();
+    const offsetUs = freeOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
     this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, offsetUs, ...idle });
     context.effect(() => this.#options.offNotes.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
@@ -303,16 +298,6 @@ export class GuestTable {
       if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
-  }
-
-  /** The first beat that has room for another VM. Offsets beyond a period wrap around. */
-  #freeOffsetUs(): number {
-    const counts = new Map<number, number>();
-    for (const { offsetUs } of this.#guests.values())
-      counts.set(offsetUs, (counts.get(offsetUs) ?? 0) + 1);
-    let offsetUs = 0;
-    while (counts.get(offsetUs) === VMS_PER_BEAT) offsetUs += POLL_INTERVAL_US;
-    return offsetUs;
   }
 
   #isUnchanged(managed: ManagedGuest): boolean {

@@ -27,6 +27,21 @@ export interface ManagedGuest {
   needsResume: boolean;
 }
 
+/**
+ * How many VMs share a beat before the next one is used. Asking all at once would wake all their
+ * QEMUs, which then keep the agent from the processor.
+ */
+const VMS_PER_BEAT = 7;
+
+/** The first beat that has room for another VM. Offsets beyond a check's period wrap around. */
+export function freeOffsetUs(guests: Iterable<ManagedGuest>, beatUs: number): number {
+  const counts = new Map<number, number>();
+  for (const { offsetUs } of guests) counts.set(offsetUs, (counts.get(offsetUs) ?? 0) + 1);
+  let offsetUs = 0;
+  while (counts.get(offsetUs) === VMS_PER_BEAT) offsetUs += beatUs;
+  return offsetUs;
+}
+
 export function statusOf(
   managed: ManagedGuest,
   state: GuestState,

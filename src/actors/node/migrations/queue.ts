@@ -2,20 +2,17 @@
  * The queue of outgoing migrations, in request order. A migration begins once both hosts are below
  * their limit of concurrent migrations, and their link has room for its disks. Queued migrations
  * are stored durably and survive an agent restart.
- *
- * It is long because every step of a queued migration changes the same few fields.
  */
-import type { MigrationPhase, MigrationStatus } from '../../../api.ts';
+import type { MigrationPhase } from '../../../api.ts';
 import { notHeld } from '../../../protocols/migration/source/hold.ts';
 import type { Transfers } from '../../../protocols/migration/transfers.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attemptId } from '../../ids.ts';
-import { NO_TRANSFER } from '../../migration/progress.ts';
 import { encodeWaiting, type WaitingRecord, waitingKey } from '../../migration/records.ts';
-import { faultOf } from '../../view/view.ts';
 import type { MigrateCommand, NodeContext } from '../messages.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
 import { type Admission, limitReached, noMajority } from './admission.ts';
+import { queuedStatus } from './queued-status.ts';
 import type { SessionTable } from './sessions.ts';
 
 /** The maximum length of the queue. It exceeds the number of VMs on any one host. */
@@ -377,15 +374,7 @@ export class MigrationQueue {
   ): void {
     move.isShown = true;
     const { id: from, view } = this.#parts.options;
-    const { migrationId, guestName: guest, options } = move.command;
-    const { to, hold, cutoverAt = null } = options;
-    const held = {
-      isHolding: false,
-      downtimeMs: null,
-      cutoverAt,
-      isCuttingOver: false,
-      problem: null,
-    };
+    const { to } = move.command.options;
     const busy = this.#full.has(to) ? to : from;
     const isBehindDisks = this.#waiting().some(
       (each) => each.command.options.to === to && this.#isLinkFull(each),
@@ -393,25 +382,7 @@ export class MigrationQueue {
     const limit = isBehindDisks
       ? `the link to "${to}" carries as many disks as it can`
       : `"${busy}" is at its limit of concurrent migrations`;
-    const status: MigrationStatus = {
-      ...NO_TRANSFER,
-      migrationId,
-      guest,
-      from,
-      to,
-      side: 'source',
-      phase,
-      isWaiting: error === null,
-      round: 0,
-      totalBytes: view.guests.get(guest)?.memoryBytes ?? 0,
-      goodputBytesPerSec: 0,
-      maxBandwidth: options.maxBandwidth ?? 0,
-      etaMs: null,
-      reason: view.links.has(to) ? `queued: ${limit}` : `queued: waiting for a link to "${to}"`,
-      hold: hold === true && error === null ? held : null,
-      error: faultOf(error),
-      receipt: null,
-    };
+    const status = queuedStatus(move.command, { from, phase, limit, error }, view);
     context.effect(() => view.publish(status));
   }
 }
