@@ -202,6 +202,8 @@ class PlacementActor {
         const untilUs = context.nowUs() + ANSWER_WITHIN_US;
         this.#waiting = [...this.#waiting, { question: news, untilUs }];
         this.#hosts.ask();
+        // Measure this host while the others answer, and not in the turn that makes the plan.
+        if (news.type === 'propose') this.#options.ownFacts(context.nowUs());
         this.#answerWaiting(context);
         return this.#keepBeating(context);
       }
