@@ -10,7 +10,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';
-import { isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
+import { freeOffsetUs, isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
   GuestNews,
   GuestNoted,
@@ -40,7 +40,7 @@ export class GuestTable {
   readonly #reports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #openLooks = new WeakMap<Guest, number>();
-  #pollAllUs = 0;
+  #polledUs = -POLL_ALL_EVERY_US;
 
   constructor(options: NodeActorOptions, insist: Insist) {
     this.#options = options;
@@ -198,7 +198,8 @@ export class GuestTable {
     this.#options.view.machines.set(name, guest.description.machine);
     const idle = { migrationId: null, isGone: false, needsResume: false };
     if (this.#guests.size === 0) this.#pollLater(context);
-    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, ...idle });
+    const offsetUs = freeOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
+    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, offsetUs, ...idle });
     context.effect(() => this.#options.offNotes.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void exited(null)));
@@ -212,7 +213,7 @@ export class GuestTable {
    */
   received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     this.manage(guest, epoch, context, state);
-    this.#reports.poll({ guest, epoch }, context);
+    this.#reports.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
   }
 
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
@@ -289,10 +290,11 @@ export class GuestTable {
   }
 
   #poll(context: NodeContext): void {
-    const pollsAll = context.nowUs() >= this.#pollAllUs;
-    if (pollsAll) this.#pollAllUs = firstBeatUs(context.nowUs(), POLL_ALL_EVERY_US);
+    const [lastUs, nowUs] = [this.#polledUs, context.nowUs()];
+    this.#polledUs = nowUs;
     for (const managed of this.#guests.values()) {
-      if (pollsAll || !this.#isUnchanged(managed)) this.#look(managed.guest, context);
+      const isDue = nowUs >= firstBeatUs(lastUs, POLL_ALL_EVERY_US, managed.offsetUs);
+      if (isDue || !this.#isUnchanged(managed)) this.#look(managed.guest, context);
       if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
