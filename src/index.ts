@@ -32,6 +32,7 @@ export type {
   DomainOptions,
   DomainOverlay,
   DomainSpec,
+  DomainSummary,
   Domains,
 } from './ports/domains.ts';
 export type { Cipher } from './ports/encryption.ts';
@@ -90,6 +91,7 @@ export type {
 export type { BulkRdmaCounters } from './ports/rdma.ts';
 export type {
   Backup,
+  BackupInParts,
   ClusterRecovery,
   RecoveredVm,
   RecoveryReport,

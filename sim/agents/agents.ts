@@ -25,7 +25,7 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { type AgentOptions, DEFAULT_OPTIONS, MODE_RULES } from './agent-options.ts';
 import { bootGuest } from './boot-guest.ts';
-import { randomOf, sha256 } from './group.ts';
+import { digestOf, randomOf } from './group.ts';
 import { tellingLogs, tellingStorage } from './telling-storage.ts';
 
 /**
@@ -198,8 +198,9 @@ export class SimAgents {
       {
         random: randomOf(host),
         wallMs: () => host.clock.wallMs(),
+        clock: host.clock,
         storage,
-        digest: sha256,
+        digest: digestOf(host),
         openRaftLog: tellingLogs(host, () => this.hurt.add(host)),
         pbft: simPbftParts(host, storage, () => this.hurt.add(host)),
         onHalt: (error) => {

@@ -12,8 +12,9 @@ import { SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
 import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { RaftLog } from '../../src/ports/group/raft-log.ts';
 import type { Random } from '../../src/ports/random.ts';
-import type { Application } from '../../src/protocols/consensus/application.ts';
+import type { Application, SnapshotDigest } from '../../src/protocols/consensus/application.ts';
 import { encodeSessionCommand } from '../../src/protocols/consensus/sessions/command.ts';
+import { joined } from '../../src/protocols/consensus/sessions/table.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
@@ -256,8 +257,22 @@ export class SimGroup {
   }
 }
 
+const HASHING_US = 300_000;
+
 export function sha256(data: Uint8Array): string {
   return createHash('sha256').update(data).digest('hex');
+}
+
+/** Hashes large data as a real host does: the result comes later. */
+export function digestOf(host: SimHost): SnapshotDigest {
+  const inSlices: SnapshotDigest['inSlices'] = (parts, into, done) => {
+    host.clock.setTimer(host.clock.nowUs() + HASHING_US, () => {
+      const data = joined(parts);
+      into?.set(data);
+      done(sha256(data));
+    });
+  };
+  return Object.assign((data: Uint8Array) => sha256(data), { inSlices });
 }
 
 export function randomOf(host: SimHost): Random {

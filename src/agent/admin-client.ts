@@ -5,7 +5,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
-import { ChannelCredentials, Client, type ServiceError } from '@grpc/grpc-js';
+import { ChannelCredentials, Client, type ServiceError, status } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
 import type {
   ClaimReceipt,
@@ -37,6 +37,7 @@ import type { HostPort } from '../ports/transport.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
+import { downloadBackup, uploadBackup } from './admin-backup.ts';
 import { fromGrpcError } from './admin-error.ts';
 import { membersFromWire } from './admin-group.ts';
 import { type AdminMethod, adminMethods, type MessageClass } from './admin-methods.ts';
@@ -63,9 +64,11 @@ import {
 const ANSWER_WITHIN_MS = 30_000;
 /** A start has several steps, such as a trial of QEMU, and the agent allows each up to 25 s. */
 const START_WITHIN_MS = 120_000;
+/** A restore or a confirmation may write thousands of definitions. The agent bounds each write. */
+const ALL_VMS_WITHIN_MS = 600_000;
 /**
- * The size limit of a reply. gRPC's default of 4 MiB is too small: VM definitions alone may take 8
- * MiB, and lists grow with the cluster.
+ * The size limit of a reply. gRPC's default of 4 MiB is too small, because lists grow with the
+ * cluster.
  */
 const ANSWER_BYTES_MAX = 256 * 2 ** 20;
 
@@ -258,8 +261,20 @@ export class AdminClient {
   }
 
   async recovery<O extends RecoveryOrder>(order: O): Promise<RecoveryAnswer<O['type']>> {
-    const { json } = await this.#call(adminMethods.recovery, { json: JSON.stringify(order) });
-    return JSON.parse(json);
+    const withinMs = ['restore', 'confirm'].includes(order.type)
+      ? ALL_VMS_WITHIN_MS
+      : ANSWER_WITHIN_MS;
+    const deadline = Date.now() + withinMs;
+    try {
+      if (order.type === 'backup') return (await downloadBackup(this.#client, deadline)) as never;
+      if (order.type === 'restore')
+        return (await uploadBackup(this.#client, order.text, deadline)) as never;
+    } catch (error) {
+      const isOlderAgent = (error as ServiceError).code === status.UNIMPLEMENTED;
+      if (!isOlderAgent) throw fromGrpcError(error as ServiceError, this.#address);
+    }
+    const request = { json: JSON.stringify(order) };
+    return JSON.parse((await this.#call(adminMethods.recovery, request, withinMs)).json);
   }
 
   async plans(): Promise<readonly Plan[]> {

@@ -10,7 +10,7 @@ export interface MessageClass {
 /** One gRPC method with the codecs of its request and response. */
 export interface AdminMethod<Q extends MessageClass, A extends MessageClass> {
   readonly path: string;
-  readonly requestStream: false;
+  readonly requestStream: boolean;
   readonly responseStream: boolean;
   requestSerialize(message: Parameters<Q['encode']>[0]): Buffer;
   requestDeserialize(bytes: Buffer): ReturnType<Q['decode']>;
@@ -70,6 +70,8 @@ export interface AdminMethods {
   readonly listForecasts: AdminMethod<Empty, typeof dwcp.AdminForecasts>;
   readonly openPage: AdminMethod<Empty, typeof dwcp.AdminPageLink>;
   readonly recovery: AdminMethod<typeof dwcp.AdminRecoveryJson, typeof dwcp.AdminRecoveryJson>;
+  readonly backup: AdminMethod<Empty, typeof dwcp.AdminBackupPart>;
+  readonly restore: AdminMethod<typeof dwcp.AdminBackupPart, typeof dwcp.AdminRecoveryJson>;
   readonly rollout: AdminMethod<typeof dwcp.AdminRolloutOrder, typeof dwcp.AdminFlags>;
 }
 
@@ -114,6 +116,11 @@ export const adminMethods: AdminMethods = {
   listForecasts: method('ListForecasts', dwcp.AdminEmpty, dwcp.AdminForecasts),
   openPage: method('OpenPage', dwcp.AdminEmpty, dwcp.AdminPageLink),
   recovery: method('OrderRecovery', dwcp.AdminRecoveryJson, dwcp.AdminRecoveryJson),
+  backup: method('Backup', dwcp.AdminEmpty, dwcp.AdminBackupPart, true),
+  restore: {
+    ...method('Restore', dwcp.AdminBackupPart, dwcp.AdminRecoveryJson),
+    requestStream: true,
+  },
   rollout: method('OrderRollout', dwcp.AdminRolloutOrder, dwcp.AdminFlags),
 };
 

@@ -22,6 +22,7 @@ import type { HostPort } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
+import { backupHandlers } from './admin-backup.ts';
 import { toGrpcFailure } from './admin-error.ts';
 import { changeFromWire, membersToWire } from './admin-group.ts';
 import { type AdminMethods, adminMethods } from './admin-methods.ts';
@@ -45,8 +46,8 @@ import {
 import { answerRollout } from './rollout/wire.ts';
 
 /**
- * Above the largest backup. An oversized VM definition so reaches the validation that reports its
- * real limit.
+ * The command of an older release sends a backup as one request. And an oversized VM definition so
+ * reaches the validation that reports its real limit.
  */
 const REQUEST_BYTES_MAX = 128 * 2 ** 20;
 
@@ -96,7 +97,10 @@ type Reply<K extends keyof AdminMethods> = Parameters<AdminMethods[K]['responseS
 
 /** The methods with a single reply. The operator's name comes from the certificate, never from the request. */
 type Answers = {
-  readonly [K in Exclude<keyof AdminMethods, 'migrate' | 'migrateHeld' | 'cutover'>]: (
+  readonly [K in Exclude<
+    keyof AdminMethods,
+    'migrate' | 'migrateHeld' | 'cutover' | 'backup' | 'restore'
+  >]: (
     request: ReturnType<AdminMethods[K]['requestDeserialize']>,
     operator: string,
     certificate: X509Certificate,
@@ -113,6 +117,7 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
       requestLog(options.logger, 'migrate', call.request),
     );
   const handlers: UntypedServiceImplementation = {
+    ...backupHandlers(() => options.node.recovery, operatorOf),
     migrate,
     migrateHeld: migrate,
     cutover: (call: CutoverCall) =>
@@ -286,7 +291,7 @@ function answersOf(options: AdminServiceOptions, migrations: Migrations): Answer
   };
 }
 
-type Call = ServerUnaryCall<object, object> | MigrateCall | CutoverCall;
+type Call = Pick<ServerUnaryCall<object, object>, 'getAuthContext'>;
 
 function certificateOf(call: Call): X509Certificate {
   const certificate = call.getAuthContext().sslPeerCertificate;

@@ -31,7 +31,8 @@ export interface Reports {
 
 interface Defined {
   readonly vm: string;
-  readonly spec: { readonly kind: GuestKind };
+  /** Absent for a libvirt domain. */
+  readonly spec?: { readonly kind: GuestKind };
   readonly memoryBytes: number;
   readonly autostart?: boolean;
   readonly isUnconfirmed?: boolean;
@@ -50,7 +51,8 @@ export async function collectReports(node: DwcpNode, guestsOf: GuestsOf): Promis
     const timer = setTimeout(resolve, ANSWER_WITHIN_MS).unref();
     void Promise.allSettled([...hosts].map(ask)).then(() => resolve(clearTimeout(timer)));
   });
-  return { guests, defined: [...(await node.vms.list()), ...(await node.domains.list())] };
+  const [vms, domains] = [await node.vms.list(), await node.domains.summaries()];
+  return { guests, defined: [...vms, ...domains] };
 }
 
 /** Sorted by name. */
@@ -75,13 +77,14 @@ export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm
     const owner = owners.get(name);
     const definition = defined.get(name);
     const guest = reported.get(owner?.owner ?? node.id)?.get(name);
+    const definedKind = definition && (definition.spec?.kind ?? 'libvirt');
     return {
       name,
       state: owner === undefined ? (guest?.state ?? 'stopped') : stateOf(owner, guest),
       host: owner?.owner ?? (guest === undefined ? null : node.id),
       movingTo: owner?.movingTo ?? null,
       epoch: owner?.epoch ?? null,
-      kind: (guest?.isDomain ? 'libvirt' : guest?.kind) ?? definition?.spec.kind ?? null,
+      kind: (guest?.isDomain ? 'libvirt' : guest?.kind) ?? definedKind ?? null,
       memoryBytes: guest?.memoryBytes ?? definition?.memoryBytes ?? null,
       isDefined: definition !== undefined,
       autostart: definition?.autostart === true,

@@ -14,6 +14,8 @@ export interface Domains {
   local(which?: 'all' | 'unmanaged'): Promise<readonly string[]>;
   /** The managed domains in this host's copy of the log, by name. */
   list(): Promise<readonly DefinedDomain[]>;
+  /** The same without their disks, which take seconds to read in thousands of new definitions. */
+  summaries(): Promise<readonly DomainSummary[]>;
   /** Why a host with this one's allow list would refuse the managed domain, or null. */
   objectionTo(vm: string): DwcpError | null;
 }
@@ -52,6 +54,9 @@ export interface DefinedDomain {
   /** Present after a restore or a recovery, until an operator confirms the VM. */
   readonly isUnconfirmed?: boolean;
 }
+
+/** A managed domain, as {@link Domains.summaries} lists it. */
+export type DomainSummary = Omit<DefinedDomain, 'spec'>;
 
 /** A domain's definition in the log. */
 export interface DomainSpec {

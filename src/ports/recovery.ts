@@ -15,6 +15,12 @@ export interface Backup {
   readonly isCurrent: boolean;
 }
 
+/** The result of {@link ClusterRecovery.backupInParts}. */
+export interface BackupInParts extends Omit<Backup, 'text'> {
+  /** The content of the backup file, in order. */
+  readonly parts: readonly string[];
+}
+
 /** The result of {@link ClusterRecovery.restore}. */
 export interface RestoreReport {
   /** These VMs start only after `confirm`. */
@@ -37,7 +43,10 @@ export interface ClusterRecovery {
    */
   recover(operator: string, options?: { readonly isDryRun?: boolean }): Promise<RecoveryReport>;
   backup(): Promise<Backup>;
-  restore(text: string): Promise<RestoreReport>;
+  /** For a backup of many megabytes, which as one string would hold up the event loop. */
+  backupInParts(): Promise<BackupInParts>;
+  /** Takes the content of a backup file, whole or in parts. */
+  restore(text: string | readonly string[]): Promise<RestoreReport>;
   /**
    * Asserts that restored or recovered VMs run nowhere else, and that their recorded disks are
    * current. Null stands for all such VMs. Resolves with those that were waiting for it.

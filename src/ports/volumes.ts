@@ -1,5 +1,6 @@
 /** Tells which volume a path leads to. A volume is an image file, a block device or a Ceph image. */
 import type { Completion } from '../util/errors.ts';
+import type { Steps } from '../util/steps.ts';
 import type { Clock } from './clock.ts';
 
 /** What other hosts can recognise a volume by. The field names are on the wire and in the log. */
@@ -91,5 +92,6 @@ export interface UsedVolume {
 export interface LoggedVolumes {
   /** The ownership epoch under which the VM runs at its source. */
   readonly sourceEpoch: number;
-  readonly ofOtherVms: readonly UsedVolume[];
+  /** It reads every definition, so call it only for a target that exists. */
+  readonly ofOtherVms: () => Steps<readonly UsedVolume[]>;
 }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
+import { digestOf } from '../../sim/agents/group.ts';
 import { calmPlan, World } from '../../sim/index.ts';
 import { RaftStore } from '../../sim/raft/store.ts';
 import type { SimHost } from '../../sim/world/host.ts';
@@ -100,7 +101,7 @@ export class ReplicaWorld {
     if (this.#log === 'durable') {
       const identity = { group: GROUP, replica: this.names.indexOf(name) + 1 };
       const { incarnation } = host;
-      openRaftLog(host.disk, identity, initialState, sha256, (outcome) => {
+      openRaftLog(host.disk, identity, initialState, digestOf(host), (outcome) => {
         if (host.incarnation !== incarnation) return;
         assert.ok(outcome.ok, outcome.ok ? '' : outcome.error.message);
         this.#start(name, outcome.value);
@@ -124,7 +125,7 @@ export class ReplicaWorld {
       self: name,
       members: this.names,
       application,
-      digest: sha256,
+      digest: digestOf(host),
       log,
       random: {
         stream: (label) => host.random(label),

@@ -166,7 +166,7 @@ test('acts reach the node, the claim with the name in the certificate', async ()
   );
 });
 
-test('a node that is no operator is refused, also for a migration', async () => {
+test('a node that is no operator is refused, also for a migration, a backup and a restore', async () => {
   await assert.rejects(
     asked(other, (client) => client.status()),
     coded('ERR_DWCP_IDENTITY'),
@@ -175,6 +175,15 @@ test('a node that is no operator is refused, also for a migration', async () => 
     asked(other, (client) => client.migrate('vm1', { to: 'b' }, () => {})),
     coded('ERR_DWCP_IDENTITY'),
   );
+  for (const order of [
+    { type: 'backup' },
+    { type: 'restore', text: 'x'.repeat(2 ** 20) },
+  ] as const) {
+    await assert.rejects(
+      asked(other, (client) => client.recovery(order)),
+      coded('ERR_DWCP_IDENTITY'),
+    );
+  }
   assert.deepEqual(node.calls, []);
 });
 

@@ -244,6 +244,7 @@ export class FakeNode implements DwcpNode {
   readonly domains: DwcpNode['domains'] = {
     local: async () => [],
     list: async () => [],
+    summaries: async () => [],
     objectionTo: () => null,
   };
   readonly vms: DwcpNode['vms'] = {

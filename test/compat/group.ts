@@ -70,10 +70,10 @@ export class Group {
 
   /** Runs dwcp in the cluster's directory, which contains the CA's. Never rejects. */
   dwcp(...args: readonly string[]): Promise<Reply> {
-    return this.#run(DWCP, args);
+    return this.run(DWCP, args);
   }
 
-  #run(program: string, args: readonly string[]): Promise<Reply> {
+  run(program: string, args: readonly string[]): Promise<Reply> {
     const options = { cwd: this.folder, timeout: ENDED_WITHIN_MS, env: environment() };
     return new Promise((resolve) => {
       execFile(process.execPath, [program, ...args, '--json'], options, (error, stdout, stderr) => {
@@ -124,7 +124,7 @@ export class Group {
 
   /** Runs an agent that is expected to end by itself. */
   refusedStart(host: Host, program: string): Promise<Reply> {
-    return this.#run(program, ['agent', '--config', `${host}.yaml`]);
+    return this.run(program, ['agent', '--config', `${host}.yaml`]);
   }
 
   async status(host: Host): Promise<AgentStatus> {

@@ -5,6 +5,7 @@ import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
+import { quotaBytes } from '../../src/protocols/ownership/quota.ts';
 import {
   type Completion,
   DwcpError,
@@ -117,6 +118,26 @@ test('the failover target claims and starts a VM only after its own fencing comm
   last.done(succeeded(undefined));
   site.group.until(() => site.group.node(last.by).view.guests.has('db'), 'the restart');
   assert.deepEqual([site.owner, site.boots], [last.by, ['a', last.by]]);
+});
+
+test('a full quota of definitions blocks neither a drain nor a failover', () => {
+  const site = new Site();
+  const { group } = site;
+  const filler = 'x'.repeat(quotaBytes('operator', 'raft'));
+  group.world.run(group.world.nowUs + 2_000_000);
+  for (const host of HOSTS) group.node(host).log.machine.documents.overwrite('filler', filler);
+  const { commands } = group.node('b');
+  assert.equal(
+    site.ask((done) => commands.define('web', SPEC, done)),
+    'ERR_DWCP_LIMIT',
+  );
+  assert.equal(
+    site.ask((done) => commands.setDrained('c', true, done)),
+    'done',
+  );
+  group.host('a').crash();
+  site.command(0).done(succeeded(undefined));
+  group.until(() => group.node('b').view.guests.has('db'), 'the restart');
 });
 
 test('the death of an idle PBFT primary begins a failover too', () => {

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { decodeBackup, encodeBackup, type Saved } from '../../src/actors/recovery/backup-file.ts';
-import { sha256Hex } from '../../src/system/sha256.ts';
+import type { Saved } from '../../src/actors/recovery/backup-file.ts';
 import { outcomeOf } from '../../src/util/errors.ts';
+import { decodeBackup, encodeBackup } from './backup-text.ts';
 
 const EMPTY = { cluster: 'c', takenAtMs: 1, vms: [] };
 const ONE = { collection: 'notes', name: 'a/b', json: '{"__proto__":[null]}' };
@@ -12,7 +12,7 @@ const CORRUPT = { code: 'ERR_DWCP_CORRUPT' };
 
 /** The checksum is right, as anybody can compute it. */
 function fileOf(documents: unknown): string {
-  return encodeBackup({ ...EMPTY, documents } as Saved, sha256Hex);
+  return encodeBackup({ ...EMPTY, documents } as Saved);
 }
 
 function many(length: number, json: string): unknown[] {
@@ -20,9 +20,9 @@ function many(length: number, json: string): unknown[] {
 }
 
 it('uses a format that older releases refuse only if there are documents', () => {
-  assert.equal(JSON.parse(encodeBackup(EMPTY, sha256Hex)).format, 'dwcp backup 1');
+  assert.equal(JSON.parse(encodeBackup(EMPTY)).format, 'dwcp backup 1');
   assert.equal(JSON.parse(fileOf([ONE])).format, 'dwcp backup 2');
-  assert.deepEqual(decodeBackup(fileOf([ONE]), sha256Hex), { ...EMPTY, documents: [ONE] });
+  assert.deepEqual(decodeBackup(fileOf([ONE])), { ...EMPTY, documents: [ONE] });
 });
 
 it('refuses documents that no cluster can hold', () => {
@@ -34,14 +34,14 @@ it('refuses documents that no cluster can hold', () => {
   ];
   const lists = [null, [null], [ONE, ONE], many(8193, '0'), many(65, `"${'x'.repeat(65_000)}"`)];
   for (const documents of [...changes.map((change) => [{ ...ONE, ...change }]), ...lists]) {
-    assert.throws(() => decodeBackup(fileOf(documents), sha256Hex), CORRUPT);
+    assert.throws(() => decodeBackup(fileOf(documents)), CORRUPT);
   }
 });
 
 it('refuses a file that is nested too deeply to compute its checksum', () => {
   const content = '['.repeat(100_000) + ']'.repeat(100_000);
   const text = `{"format":"dwcp backup 2","sha256":"","content":${content}}`;
-  assert.throws(() => decodeBackup(text, sha256Hex), CORRUPT);
+  assert.throws(() => decodeBackup(text), CORRUPT);
 });
 
 it('reads any list of documents unchanged, or refuses it with a code', () => {
@@ -52,7 +52,7 @@ it('reads any list of documents unchanged, or refuses it with a code', () => {
     { noNullPrototype: true },
   );
   const check = (documents: unknown): void => {
-    const read = outcomeOf(() => decodeBackup(fileOf(documents), sha256Hex));
+    const read = outcomeOf(() => decodeBackup(fileOf(documents)));
     if (read.ok) assert.deepEqual(read.value.documents, documents);
     else assert.equal(read.error.code, CORRUPT.code);
   };

@@ -5,23 +5,23 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { decodeBackup, encodeBackup, portable } from '../../src/actors/recovery/backup-file.ts';
+import { portable } from '../../src/actors/recovery/backup-file.ts';
 import { readText } from '../../src/cli/files.ts';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import { sha256Hex } from '../../src/system/sha256.ts';
 import { outcomeOf } from '../../src/util/errors.ts';
+import { decodeBackup, encodeBackup } from './backup-text.ts';
 
 const spec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
 const definition = { spec, images: null, autostart: true };
 const SAVED = { cluster: 'c', takenAtMs: 1, vms: [{ vm: 'vm1', definition, rules: NO_RULES }] };
-const TEXT = encodeBackup(SAVED, sha256Hex);
+const TEXT = encodeBackup(SAVED);
 
 it('refuses a backup that is cut or changed anywhere', () => {
-  assert.deepEqual(decodeBackup(TEXT, sha256Hex), SAVED);
+  assert.deepEqual(decodeBackup(TEXT), SAVED);
   const change = (at: number, insert: string, isCut: boolean): void => {
     const text = TEXT.slice(0, at) + insert + (isCut ? '' : TEXT.slice(at + 1));
-    const read = outcomeOf(() => decodeBackup(text, sha256Hex));
+    const read = outcomeOf(() => decodeBackup(text));
     if (read.ok) assert.deepEqual(read.value, SAVED);
     else assert.equal(read.error.code, 'ERR_DWCP_CORRUPT');
   };
@@ -53,9 +53,9 @@ it('reads a backup as Windows saves it', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-backup-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const [file, text] = [join(directory, 'backup.json'), `\uFEFF${TEXT.replaceAll('\n', '\r\n')}`];
-  assert.deepEqual(decodeBackup(text, sha256Hex), SAVED);
+  assert.deepEqual(decodeBackup(text), SAVED);
   for (const encoding of ['utf8', 'utf16le'] as const) {
     writeFileSync(file, text, encoding);
-    assert.deepEqual(decodeBackup(readText(file), sha256Hex), SAVED);
+    assert.deepEqual(decodeBackup(readText(file)), SAVED);
   }
 });

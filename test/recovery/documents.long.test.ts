@@ -1,28 +1,39 @@
 /** Backups with documents at the limits: full quotas through the command line, and PBFT. */
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { decodeBackup, encodeBackup } from '../../src/actors/recovery/backup-file.ts';
+import type { SavedVm } from '../../src/actors/recovery/backup-file.ts';
 import type { SavedDocument } from '../../src/actors/recovery/saved-documents.ts';
 import type { DwcpError } from '../../src/index.ts';
-import { sha256Hex } from '../../src/system/sha256.ts';
 import { Fleet } from '../integration/fleet.ts';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
+import { decodeBackup, encodeBackup } from './backup-text.ts';
 import { dwcp } from './command-line.ts';
 
 const PATIENT = { timeoutMs: 120_000 };
 const SPEC = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
 const VM = { vm: 'vm1', definition: { spec: SPEC, images: null, autostart: false }, rules: null };
 
+/** Nearly the whole quota of definitions. */
+const LARGE_DOMAINS = 512;
+
+function largeDomain(at: number): SavedVm {
+  const xml = `<domain><!--${'ü'.repeat(65_000)}--></domain>`;
+  const spec = { uuid: randomUUID(), xml, sharedDisks: [], host: 'a', epoch: 0, isSaved: false };
+  const definition = { spec: { kind: 'libvirt', ...spec }, images: null } as const;
+  return { vm: `domain-${at}`, definition, rules: null };
+}
+
 function documentsOf(length: number, value: string, suffix = ''): SavedDocument[] {
   const json = JSON.stringify(value);
   return Array.from({ length }, (_, at) => ({ collection: 'n', name: 1000 + at + suffix, json }));
 }
 
-function backupOf(documents: readonly SavedDocument[], vms = [VM]): string {
-  return encodeBackup({ cluster: 'lost', takenAtMs: 1, vms, documents }, sha256Hex);
+function backupOf(documents: readonly SavedDocument[], vms: readonly SavedVm[] = [VM]): string {
+  return encodeBackup({ cluster: 'lost', takenAtMs: 1, vms, documents });
 }
 
 it('saves a cluster with both quotas full, and restores its documents in another', async (t) => {
@@ -39,20 +50,21 @@ it('saves a cluster with both quotas full, and restores its documents in another
   await assert.rejects(client.recovery({ type: 'restore', text: oneMore }), {
     code: 'ERR_DWCP_LIMIT',
   });
+  const large = Array.from({ length: LARGE_DOMAINS }, (_, at) => largeDomain(at));
+  await client.recovery({ type: 'restore', text: backupOf([], large) });
   const args = Array.from({ length: 4 }, () => ['-name', '\\'.repeat(1950)]).flat();
   const spec = { kind: 'qemu', args, sharedDisks: [], localDisks: [] } as const;
-  let vms = 0;
+  let vms = LARGE_DOMAINS;
   await assert.rejects(async () => {
     for (; ; vms += 1) await client.defineVm(`vm-${vms}`, spec);
-  }, /limit of VM definitions/);
+  }, /limit of VM definitions and rules, 64 MiB/);
   assert.match(await dwcp(old, 'a', 'backup', file), /^0 saved 5\d\d VMs and 8192 documents/);
 
   const cluster = await startCluster(options);
   t.after(() => cluster.stop());
-  // A restored definition is larger by its mark, so the last one does not fit.
-  assert.match(await dwcp(cluster, 'a', 'restore', file), /^1 .*limit of VM definitions/);
-  assert.match(await dwcp(cluster, 'a', 'backup', file), RegExp(`^0 saved ${vms - 1} VMs and`));
-  assert.deepEqual(decodeBackup(readFileSync(file, 'utf8'), sha256Hex).documents, documents);
+  assert.match(await dwcp(cluster, 'a', 'restore', file), RegExp(`^0 restored ${vms} VMs and`));
+  assert.match(await dwcp(cluster, 'a', 'backup', file), RegExp(`^0 saved ${vms} VMs and`));
+  assert.deepEqual(decodeBackup(readFileSync(file, 'utf8')).documents, documents);
   assert.match(await dwcp(cluster, 'a', 'restore', file), /^0 .*\nleft 8192 documents unchanged/s);
 
   writeFileSync(

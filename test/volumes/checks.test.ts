@@ -18,6 +18,7 @@ import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { VolumeHost } from '../../src/ports/volumes.ts';
+import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
 import { runSteps, type Steps } from '../../src/util/steps.ts';
@@ -75,11 +76,12 @@ function domain(file: string, sharedDisks: readonly string[], more = ''): Domain
 
 /** A log in which VMs run on a, and whose documents every host sees at once. */
 function startCluster() {
-  const byKey = new Map<string, { readonly text: string }>();
+  const { documents, upgrade } = new OwnershipMachine();
   const histories = new Map<string, object>();
   const running: { readonly vm: string; readonly owner: string }[] = [];
   const machine = {
-    documents: { byKey, draftsOf: () => [] },
+    documents,
+    upgrade,
     histories: { get: (vm: string) => histories.get(vm) ?? null },
     charter: { era: { engine: 'raft' } },
     list: () => running,
@@ -90,7 +92,7 @@ function startCluster() {
     _: number,
     done: Completion<unknown>,
   ): void => {
-    byKey.set(put.key, put);
+    documents.overwrite(put.key, put.text);
     done(succeeded({ ok: true }));
   };
   const tell = (call: { peer: string; request: unknown; done: Completion<unknown> }): string => {
@@ -129,7 +131,7 @@ function startCluster() {
       histories.set(vm, { lastOwner: 'a', lastEpoch: 0, revision: 1, isSameRun: true, images });
       running.push({ vm, owner: 'a' });
       on('a').registry.keepCurrent({ reference: { name: vm, kind: 'libvirt' } } as Guest, images);
-      await until(() => byKey.has(`volumes/${vm}`), 'the volumes are logged');
+      await until(() => documents.byKey.has(`volumes/${vm}`), 'the volumes are logged');
     },
   };
 }

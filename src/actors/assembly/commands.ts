@@ -13,7 +13,7 @@ import type {
   MigrationReceipt,
 } from '../../api.ts';
 import { refuseMisspelled } from '../../hypervisors/qemu/misspelled.ts';
-import type { DefinedDomain, DomainOptions } from '../../ports/domains.ts';
+import type { DefinedDomain, DomainOptions, DomainSummary } from '../../ports/domains.ts';
 import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../ports/placement.ts';
 import type { Random } from '../../ports/random.ts';
 import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts';
@@ -85,8 +85,8 @@ export class NodeCommands {
     this.#run(() => new Define(vmName(vm), accepted(), known, autostart), done);
   }
 
-  definitions(): readonly DefinedVm[] {
-    return this.#parts.vms.list();
+  definitions(done: Completion<readonly DefinedVm[]>): void {
+    this.#parts.vms.listings.vms(done);
   }
 
   adoptDomain(options: DomainOptions, done: Completion<void>): void {
@@ -109,8 +109,12 @@ export class NodeCommands {
     return this.#parts.vms.domains.hookProblem;
   }
 
-  domains(): readonly DefinedDomain[] {
-    return this.#parts.vms.domains.list();
+  domains(done: Completion<readonly DefinedDomain[]>): void {
+    this.#parts.vms.listings.domains(done);
+  }
+
+  domainSummaries(done: Completion<readonly DomainSummary[]>): void {
+    this.#parts.vms.listings.domainSummaries(done);
   }
 
   /** Stops managing a VM, which keeps running. A domain loses its definition in the log too. */

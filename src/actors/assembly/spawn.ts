@@ -5,6 +5,7 @@
  */
 
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { OpenRaftLog } from '../../ports/group/raft-log.ts';
@@ -90,6 +91,7 @@ export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'
   readonly openRaftLog: OpenRaftLog;
   readonly pbft: PbftParts;
   readonly digest: SnapshotDigest;
+  readonly clock: Clock;
   /** The CPU time that this process has used, in microseconds, for enforcing `maxCpuPercent`. */
   readonly cpuUsedUs: () => number;
   readonly capacity: () => HostCapacity;
@@ -248,6 +250,7 @@ function spawnActors(
     ends,
     placement,
     ports: parts.vms,
+    clock: parts.clock,
     fencing,
     shutdown,
     warn,

@@ -131,6 +131,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         storage,
         control,
         digest,
+        clock: parts.clock,
         solver,
         vms: parts.makeVmPorts(options),
         cpuUsedUs: processCpuUs,

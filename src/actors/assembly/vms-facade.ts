@@ -1,5 +1,5 @@
 /** The commands on defined VMs as promises, for embedders and the agent's admin service. */
-import type { DefinedDomain, Domains } from '../../ports/domains.ts';
+import type { Domains } from '../../ports/domains.ts';
 import type {
   DefinedVm,
   DefineOptions,
@@ -9,12 +9,14 @@ import type {
   Vms,
 } from '../../ports/vms.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
+import { promised } from '../../util/promised.ts';
 import type { NodeCommands } from './commands.ts';
 
 export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains {
   return {
     local: (which = 'all') => calls.begin((done) => commands.localDomains(which, done)),
-    list: (): Promise<readonly DefinedDomain[]> => Promise.resolve(commands.domains()),
+    list: () => promised((done) => commands.domains(done)),
+    summaries: () => promised((done) => commands.domainSummaries(done)),
     objectionTo: (vm) => commands.objectionToDomain(vm),
   };
 }
@@ -33,7 +35,7 @@ export class VmsFacade implements Vms {
   }
 
   list(): Promise<readonly DefinedVm[]> {
-    return Promise.resolve(this.#commands.definitions());
+    return promised((done) => this.#commands.definitions(done));
   }
 
   start(vm: string, options: { readonly host?: string } = {}): Promise<VmPlace> {

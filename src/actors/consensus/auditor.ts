@@ -13,6 +13,7 @@ import {
   order,
   type StateDigest,
 } from '../../protocols/consensus/digests.ts';
+import { hashParts } from '../../protocols/consensus/hashing.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerNews } from '../router.ts';
 import { outvoted } from './cluster-errors.ts';
@@ -59,17 +60,19 @@ class Auditor {
    * actor one `applied` message per entry.
    */
   #isAwake = false;
+  /** A large state takes many turns to hash. The indexes that pass meanwhile are not compared. */
+  #isHashing = false;
 
   constructor(options: AuditorOptions, context: Context) {
     this.#options = options;
-    const { host, log, digest } = options;
+    const { host, log } = options;
     this.#core = new DigestComparison(host, log.outvotedAt);
     const tell = context.listener<AuditorMessage>((message) => message);
     const onEntries = (): void => {
       if (!log.machine.isUpgraded) return;
       // Compute the digest here, because the state may change before the actor handles a message.
       if (log.point.index % DIGEST_EVERY_ENTRIES === 0) {
-        tell({ type: 'computed', state: log.stateDigest(digest) });
+        this.#hash((state) => tell({ type: 'computed', state }));
       }
       if (!this.#isAwake) this.#isAwake = tell({ type: 'applied' }) === 'accepted';
     };
@@ -101,10 +104,24 @@ class Auditor {
   }
 
   #rested(since: LogPoint, context: Context): void {
-    const { log, digest } = this.#options;
-    if (order(log.point, since) !== 0) return this.#awaitRest(context);
+    const { log } = this.#options;
+    if (order(log.point, since) !== 0 || this.#isHashing) return this.#awaitRest(context);
     this.#isAwake = false;
-    this.#computed(log.stateDigest(digest));
+    let take = (state: StateDigest): unknown => this.#computed(state);
+    this.#hash((state) => take(state));
+    // A result that comes in a later turn must be a message.
+    take = (state) => context.self.tell({ type: 'computed', state });
+  }
+
+  #hash(done: (state: StateDigest) => void): void {
+    if (this.#isHashing) return;
+    this.#isHashing = true;
+    const { log, digest } = this.#options;
+    const { point } = log;
+    hashParts(digest, log.machine.encodeInParts(), (sum) => {
+      this.#isHashing = false;
+      done({ ...point, digest: sum });
+    });
   }
 
   #computed(state: StateDigest): void {

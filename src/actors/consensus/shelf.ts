@@ -4,10 +4,17 @@
  */
 import type { z } from 'zod';
 import type { Ownership } from '../../ports/group/ownership.ts';
-import type { LoggedDocument } from '../../protocols/ownership/documents.ts';
+import { LoggedDocument } from '../../protocols/ownership/logged-document.ts';
+import {
+  DOCUMENT_BYTES_MAX,
+  FORMAT_3_CHARS_MAX,
+  type Purpose,
+  quotaBytes,
+} from '../../protocols/ownership/quota.ts';
 import type { DocumentCommand, OwnershipRefusal } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
+import type { Work } from '../../util/slices.ts';
 import type { AppliedLog } from './applied-log.ts';
 import { notTaken } from './change-errors.ts';
 
@@ -22,6 +29,8 @@ export interface DocumentKind<T> {
   readonly prefix: string;
   /** A document that fails validation is treated as absent. */
   readonly schema: z.ZodType<T>;
+  /** Which share of the quota a change may use, unless `put` names another. Default `operator`. */
+  readonly purpose?: Purpose;
   /**
    * Whether a pending `draft` of a document, proposed by `voter`, means the same as this host's
    * `own` value. If so, this host proposes that draft instead, because under PBFT a document
@@ -32,14 +41,29 @@ export interface DocumentKind<T> {
 
 const TIMEOUT_MS = 10_000;
 
+type Documents = ReadonlyMap<string, LoggedDocument>;
+
+/** What was parsed of one kind. All its shelves share it, so each revision is parsed once. */
+interface Parsed<T> {
+  readonly values: WeakMap<LoggedDocument, T | null>;
+  readonly lists: WeakMap<Documents, ReadonlyMap<string, T>>;
+}
+
+const parsedByKind = new WeakMap<object, Parsed<unknown>>();
+
 export class Shelf<T> {
   readonly #parts: ShelfParts;
   readonly #kind: DocumentKind<T>;
-  readonly #values = new WeakMap<LoggedDocument, T | null>();
+  readonly #parsed: Parsed<T>;
+  /** What the changes that are under way will add to the documents. */
+  #pendingBytes = 0;
 
   constructor(parts: ShelfParts, kind: DocumentKind<T>) {
     this.#parts = parts;
     this.#kind = kind;
+    const parsed = parsedByKind.get(kind) ?? { values: new WeakMap(), lists: new WeakMap() };
+    parsedByKind.set(kind, parsed);
+    this.#parsed = parsed as Parsed<T>;
   }
 
   document(name: string): LoggedDocument | undefined {
@@ -52,22 +76,52 @@ export class Shelf<T> {
    */
   get(name: string): T | null {
     const document = this.document(name);
-    if (document === undefined) return null;
-    if (!this.#values.has(document)) this.#values.set(document, this.#parse(document.text));
-    return this.#values.get(document) ?? null;
+    return document === undefined ? null : this.#valueOf(document);
   }
 
-  /** All valid documents of this kind, sorted by name. */
+  /**
+   * All valid documents of this kind, sorted by name. It is the same map until one of them changes.
+   * Where there may be thousands, run `parseAll` first.
+   */
   all(): ReadonlyMap<string, T> {
-    const { prefix } = this.#kind;
-    const keys = [...this.#parts.applied.machine.documents.byKey.keys()];
+    const documents = this.#documents();
+    const known = this.#parsed.lists.get(documents);
+    if (known !== undefined) return known;
     const all = new Map<string, T>();
-    for (const key of keys.filter((each) => each.startsWith(prefix)).sort()) {
-      const name = key.slice(prefix.length);
-      const value = this.get(name);
+    for (const [name, document] of documents) {
+      const value = this.#valueOf(document);
       if (value !== null) all.set(name, value);
     }
+    this.#parsed.lists.set(documents, all);
     return all;
+  }
+
+  /** The sorted names of all documents of this kind, valid or not. */
+  names(): Iterable<string> {
+    return this.#documents().keys();
+  }
+
+  /** Parses the documents that are new. It ends in a turn in which none is left. */
+  *parseAll(): Work<void> {
+    const { values, lists } = this.#parsed;
+    while (!lists.has(this.#documents())) {
+      const fresh = [...this.#documents().values()].filter((each) => !values.has(each));
+      if (fresh.length === 0) return;
+      for (const document of fresh) {
+        this.#valueOf(document);
+        yield;
+      }
+    }
+  }
+
+  #documents(): Documents {
+    return this.#parts.applied.machine.documents.withPrefix(this.#kind.prefix);
+  }
+
+  #valueOf(document: LoggedDocument): T | null {
+    const { values } = this.#parsed;
+    if (!values.has(document)) values.set(document, this.#parse(document.text));
+    return values.get(document) ?? null;
   }
 
   /** Completes once this host has applied everything that was committed before the call. */
@@ -91,14 +145,35 @@ export class Shelf<T> {
    * Writes a document, or removes it if `value` is null. This is a compare-and-swap: it fails if
    * the log has a later revision than the one this host sees now.
    */
-  put(name: string, value: T | null, done: Completion<void>): void {
+  put(name: string, value: T | null, done: Completion<void>, purpose?: Purpose): void {
     const about = this.#about(name);
     const text = value === null ? null : this.#textOf(about.key, value);
-    this.#propose({ type: 'put', ...about, text }, done);
+    const sizeBytes = text === null ? 0 : LoggedDocument.of(about.key, 0, text, []).sizeBytes;
+    const addedBytes = sizeBytes - (this.document(name)?.sizeBytes ?? 0);
+    this.#proposeIfRoom({ type: 'put', ...about, text }, addedBytes, purpose, done);
   }
 
   annotate(name: string, note: string, done: Completion<void>): void {
-    this.#propose({ type: 'annotate', ...this.#about(name), note }, done);
+    const command = { type: 'annotate', ...this.#about(name), note } as const;
+    this.#proposeIfRoom(command, note.length, undefined, done);
+  }
+
+  #proposeIfRoom(
+    command: DocumentCommand,
+    addedBytes: number,
+    purpose: Purpose | undefined,
+    done: Completion<void>,
+  ): void {
+    const { documents, upgrade, charter } = this.#parts.applied.machine;
+    if (addedBytes <= 0 || !upgrade.isLatest) return this.#propose(command, done);
+    const limitBytes = quotaBytes(purpose ?? this.#kind.purpose ?? 'operator', charter.era.engine);
+    const totalBytes = documents.sizeBytes + this.#pendingBytes + addedBytes;
+    if (totalBytes > limitBytes) return done(failed(quotaFull(limitBytes, [])));
+    this.#pendingBytes += addedBytes;
+    this.#propose(command, (outcome) => {
+      this.#pendingBytes -= addedBytes;
+      done(outcome);
+    });
   }
 
   #about(name: string) {
@@ -155,12 +230,19 @@ export class Shelf<T> {
       );
     }
     if (code !== 'full') return notTaken(code);
-    return new DwcpError(
-      'ERR_DWCP_LIMIT',
-      'the cluster has reached its limit of VM definitions and rules',
-      {
-        hint: 'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".',
-      },
+    const { upgrade } = applied.machine;
+    return quotaFull(
+      upgrade.isLatest ? DOCUMENT_BYTES_MAX : FORMAT_3_CHARS_MAX,
+      upgrade.waitsFor(),
     );
   }
+}
+
+function quotaFull(limitBytes: number, olderHosts: readonly string[]): DwcpError {
+  const what = `the cluster has reached its limit of VM definitions and rules, ${limitBytes / 2 ** 20} MiB`;
+  const removal =
+    'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".';
+  const upgrade = `Or upgrade dwcp on ${olderHosts.join(', ')}: the limit rises once every host has this release.`;
+  const hint = olderHosts.length === 0 ? removal : `${removal} ${upgrade}`;
+  return new DwcpError('ERR_DWCP_LIMIT', what, { hint });
 }

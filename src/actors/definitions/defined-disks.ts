@@ -1,12 +1,11 @@
 /** The disks that a definition writes to. Every start compares those of all running VMs. */
 
 import type { StoredSpec } from '../../ports/vms.ts';
-import { writtenDisks } from '../../protocols/libvirt/definition.ts';
-import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
 import { placeOf, type WrittenDisk } from '../../protocols/vmm/disks/written-disks.ts';
 import { attempt } from '../../util/steps.ts';
 import { topFilesOf } from './definition.ts';
+import { contentsOf } from './domain-contents.ts';
 
 const SHARING = /\bshare-rw"?[=:]\s*(?:on|true|yes)\b|\blocking"?[=:]\s*"?off\b/;
 const TEMPORARY = /(?:^|,)snapshot=(?:on|true|yes)\b/;
@@ -22,7 +21,7 @@ export function definedDisks(spec: StoredSpec): readonly WrittenDisk[] {
 }
 
 function readDisks(spec: StoredSpec): readonly WrittenDisk[] {
-  if (spec.kind === 'libvirt') return writtenDisks(parseXml(spec.xml), spec.sharedDisks);
+  if (spec.kind === 'libvirt') return contentsOf(spec)?.disks ?? [];
   if (spec.kind === 'memory' || spec.args.some((arg) => /^--?snapshot$/.test(arg))) return [];
   // A device has this option, and can reach its file through any graph of nodes. So it counts for all.
   const isShareable = spec.args.some((arg) => SHARING.test(arg));

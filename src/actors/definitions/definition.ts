@@ -148,7 +148,17 @@ export function topFilesOf(args: readonly string[]): readonly string[] {
   return options.flatMap(writtenFiles).filter((file) => !backingFiles.includes(file));
 }
 
+const factsBySpec = new WeakMap<StoredSpec, VmFacts>();
+
+/** Throws a `DwcpError` for a damaged definition. */
 export function factsOf(vm: string, spec: StoredSpec): VmFacts {
+  const known = factsBySpec.get(spec);
+  const facts = known?.name === vm ? known : readFacts(vm, spec);
+  factsBySpec.set(spec, facts);
+  return facts;
+}
+
+function readFacts(vm: string, spec: StoredSpec): VmFacts {
   if (spec.kind === 'libvirt') return domainFacts(vm, spec.xml);
   if (spec.kind === 'memory') return { ...EMPTY_VM, name: vm, memoryBytes: spec.memoryBytes };
   const options = readCommandLine(spec.args);

@@ -16,6 +16,7 @@ interface Drain {
 
 const DRAINS: DocumentKind<Drain> = {
   prefix: 'drained/',
+  purpose: 'drain',
   schema: z.object({
     isDrained: z.boolean(),
     vms: z.array(vmName).max(OWNERSHIP_LIMITS.vms),

@@ -4,8 +4,10 @@
  * later work.
  */
 
-import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { Application } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
+import type { Hashed } from '../../protocols/consensus/hashing.ts';
+import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import { tailOf } from '../../protocols/raft/raft.ts';
 import { SessionMachine } from '../../protocols/raft/session-machine.ts';
 import type { Effect, Entry, Raft, Snapshot } from '../../protocols/raft/types.ts';
@@ -18,27 +20,29 @@ export type MachineWork = Extract<Effect, { readonly type: 'apply' | 'restore' |
 export interface MachineDriver {
   /** Starts reading a snapshot. The driver must then call `restored`, or halt the replica. */
   readonly load: (snapshot: Snapshot) => void;
-  readonly save: (snapshot: Snapshot, data: Uint8Array) => void;
+  readonly save: (at: SnapshotPlace, parts: readonly Uint8Array[]) => void;
   readonly applied: (index: number) => void;
+  /** Asks for a call of `resume` in a later turn of the event loop. Without it, work never pauses. */
+  readonly pause?: () => void;
 }
+
+export type SnapshotPlace = Pick<Snapshot, 'index' | 'term' | 'configuration'>;
+
+/** A replica that restarts or catches up may have a whole log to apply. */
+const PAUSE_EVERY_BYTES = 2 ** 20;
 
 export class ReplicaMachine {
   readonly #sessions: SessionMachine;
   readonly #proposals: ReplicaProposals;
-  readonly #digest: SnapshotDigest;
   readonly #driver: MachineDriver;
   readonly #queue: MachineWork[] = [];
   #restoring: Snapshot | null = null;
+  #isRunning = false;
+  #bytesSincePause = 0;
 
-  constructor(
-    application: Application,
-    proposals: ReplicaProposals,
-    digest: SnapshotDigest,
-    driver: MachineDriver,
-  ) {
+  constructor(application: Application, proposals: ReplicaProposals, driver: MachineDriver) {
     this.#sessions = new SessionMachine(application, SESSION_LIMITS);
     this.#proposals = proposals;
-    this.#digest = digest;
     this.#driver = driver;
   }
 
@@ -47,8 +51,8 @@ export class ReplicaMachine {
   }
 
   /** A snapshot of the current state, for a follower that has none. */
-  encode(): { readonly index: number; readonly data: Uint8Array } {
-    return { index: this.appliedIndex, data: this.#sessions.encode() };
+  encode(): { readonly index: number; readonly parts: readonly Uint8Array[] } {
+    return { index: this.appliedIndex, parts: this.#sessions.encodeInParts() };
   }
 
   tail(raft: Raft): LogTail {
@@ -66,12 +70,17 @@ export class ReplicaMachine {
     this.#run();
   }
 
+  resume(): void {
+    this.#bytesSincePause = 0;
+    this.#run();
+  }
+
   /**
    * Restores the state from a snapshot that has been read. Returns false if `data` does not match
    * the snapshot's digest.
    */
-  restored(snapshot: Snapshot, data: Uint8Array): boolean {
-    if (this.#digest(data) !== snapshot.digest) return false;
+  restored(snapshot: Snapshot, { data, digest }: Hashed): boolean {
+    if (digest !== snapshot.digest) return false;
     this.#restoring = null;
     this.#sessions.restore(data);
     assert(this.appliedIndex === snapshot.index, 'a snapshot holds the state at its index');
@@ -81,8 +90,18 @@ export class ReplicaMachine {
     return true;
   }
 
+  /** Reporting progress can bring more work, which must wait for the rest of the current one. */
   #run(): void {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    this.#runQueue();
+    this.#isRunning = false;
+  }
+
+  #runQueue(): void {
     while (this.#restoring === null) {
+      const { pause } = this.#driver;
+      if (pause && this.#bytesSincePause >= PAUSE_EVERY_BYTES) return pause();
       const work = this.#queue.shift();
       if (work === undefined) return;
       if (work.type === 'apply') this.#apply(work.entries);
@@ -109,6 +128,7 @@ export class ReplicaMachine {
 
   #applyAtOnce(entries: readonly Entry[]): void {
     for (const entry of entries) {
+      this.#bytesSincePause += entryBytes(entry);
       if (entry.kind !== 'command') continue;
       const requestId = this.#proposals.requestOf(entry.data);
       if (requestId !== null) this.#sessions.proposed(requestId, entry.index, entry.term);
@@ -127,14 +147,6 @@ export class ReplicaMachine {
       index === this.appliedIndex,
       `a snapshot at ${index} is taken at that applied index, not at ${this.appliedIndex}`,
     );
-    const data = this.#sessions.encode();
-    const snapshot = {
-      index,
-      term,
-      configuration,
-      sizeBytes: data.length,
-      digest: this.#digest(data),
-    };
-    this.#driver.save(snapshot, data);
+    this.#driver.save({ index, term, configuration }, this.#sessions.encodeInParts());
   }
 }

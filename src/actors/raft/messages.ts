@@ -1,5 +1,6 @@
 /** The mailbox of a Raft replica: the commands that every engine takes, and Raft's own completions. */
 import type { RaftWrite } from '../../ports/group/raft-log.ts';
+import type { Hashed } from '../../protocols/consensus/hashing.ts';
 import type { Input, Snapshot, TimerId } from '../../protocols/raft/types.ts';
 import type { Outcome } from '../../util/errors.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
@@ -14,6 +15,8 @@ export type ReplicaInternal =
    */
   | { readonly type: 'flush' }
   | { readonly type: 'tick' }
+  /** Goes on with the state machine's work: after a pause, or once a follower has hashed a snapshot. */
+  | { readonly type: 'resume' }
   | { readonly type: 'timer'; readonly id: TimerId }
   /** Makes the leader check that the Raft configuration matches the cluster's list of hosts. */
   | { readonly type: 'seats' }
@@ -27,7 +30,7 @@ export type ReplicaInternal =
   | {
       readonly type: 'loaded';
       readonly snapshot: Snapshot;
-      readonly outcome: Outcome<Uint8Array>;
+      readonly outcome: Outcome<Hashed>;
     }
   /** The result of any other I/O that the Raft state machine requested, to be fed back into it. */
   | { readonly type: 'input'; readonly input: Input };

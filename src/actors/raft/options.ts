@@ -65,6 +65,7 @@ export const REPLICA_LIMITS: RaftLimits = {
   ...DEFAULT_LIMITS,
   messageBytes: 256 << 10,
   inflightBytes: 2 << 20,
+  applyingBytes: 1 << 20,
   snapshotChunkBytes: 128 << 10,
 };
 

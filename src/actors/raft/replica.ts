@@ -10,6 +10,7 @@
 
 import type { dwcp } from '#wire';
 import type { RaftWrite } from '../../ports/group/raft-log.ts';
+import type { Hashed } from '../../protocols/consensus/hashing.ts';
 import { createRaft } from '../../protocols/raft/raft.ts';
 import type {
   Command,
@@ -37,7 +38,7 @@ import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
 import { ReplicaReads } from './reads.ts';
 import { RECONFIGURATION_REQUEST, Reconfigurer } from './reconfigurer.ts';
 import { ReplicaRetirement } from './retirement.ts';
-import { readOrVerifySnapshot } from './snapshot-reads.ts';
+import { loadSnapshot, readOrVerifySnapshot, saveSnapshot } from './snapshot-io.ts';
 import { haltedError, ReplicaView } from './status.ts';
 import { ReplicaTransfer } from './transfer.ts';
 import { encodeProposals, encodeRaftMessage, encodeRejections } from './wire.ts';
@@ -134,9 +135,10 @@ class Replica {
     this.#view = new ReplicaView(options, this.#numbers, timing.electionUs);
     this.#outbox = new ReplicaOutbox((message) => this.#transmit(message));
     this.#disk = new ReplicaDisk(log.log, (message) => this.#outbox.send(message));
-    this.#machine = new ReplicaMachine(options.application, this.#proposals, options.digest, {
-      load: (snapshot) => this.#load(snapshot),
-      save: (snapshot, data) => this.#save(snapshot, data),
+    this.#machine = new ReplicaMachine(options.application, this.#proposals, {
+      load: (snapshot) => loadSnapshot(options, snapshot, this.#turn),
+      save: (at, parts) => saveSnapshot(options, at, parts, this.#turn),
+      pause: () => this.#turn.setTimer('resume', this.#turn.nowUs(), { type: 'resume' }),
       applied: (index) => this.#applied(index),
     });
     const { snapshot } = log.restored;
@@ -159,7 +161,7 @@ class Replica {
   start(context: ReplicaContext): void {
     this.#context = context;
     const { snapshot } = this.#options.log.restored;
-    if (snapshot.index > 0) this.#load(snapshot);
+    if (snapshot.index > 0) loadSnapshot(this.#options, snapshot, context);
     else this.#run();
     this.#context = null;
   }
@@ -200,7 +202,7 @@ class Replica {
   }
 
   #onInternal(
-    message: Told<'flush' | 'tick' | 'timer' | 'seats' | 'written' | 'input'>,
+    message: Told<'flush' | 'tick' | 'resume' | 'timer' | 'seats' | 'written' | 'input'>,
     context: ReplicaContext,
   ): void {
     switch (message.type) {
@@ -208,6 +210,8 @@ class Replica {
         return this.#flush(context);
       case 'tick':
         return this.#tick(context);
+      case 'resume':
+        return this.#machine.resume();
       case 'timer':
         return this.#step({ type: 'timer', id: message.id });
       case 'seats':
@@ -445,14 +449,7 @@ class Replica {
 
   // ---- the application ----------------------------------------------------------------------------
 
-  #load(snapshot: Snapshot): void {
-    const done = this.#turn.completion<Uint8Array>((outcome) => {
-      return { type: 'loaded', snapshot, outcome };
-    });
-    this.#options.log.log.readSnapshot(snapshot, 0, snapshot.sizeBytes, done);
-  }
-
-  #loaded(snapshot: Snapshot, outcome: Outcome<Uint8Array>): void {
+  #loaded(snapshot: Snapshot, outcome: Outcome<Hashed>): void {
     if (this.#phase === 'halted') return;
     if (!outcome.ok) return this.#fail(outcome.error);
     if (!this.#machine.restored(snapshot, outcome.value)) {
@@ -462,17 +459,6 @@ class Replica {
       );
     }
     if (this.#phase === 'loading') this.#run();
-  }
-
-  #save(snapshot: Snapshot, data: Uint8Array): void {
-    const { index, sizeBytes, digest } = snapshot;
-    const done = this.#turn.completion<void>((outcome) => ({
-      type: 'input',
-      input: outcome.ok
-        ? { type: 'snapshotTaken', index, sizeBytes, digest }
-        : { type: 'snapshotFailed', index },
-    }));
-    this.#options.log.log.saveSnapshot(snapshot, data, done);
   }
 
   #applied(index: number): void {

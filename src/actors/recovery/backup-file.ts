@@ -4,15 +4,19 @@
  * has no history to find them by.
  */
 import { z } from 'zod';
+import type { Clock } from '../../ports/clock.ts';
 import type { VmRules } from '../../ports/placement.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { hashParts } from '../../protocols/consensus/hashing.ts';
 import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
-import { DwcpError, outcomeOf } from '../../util/errors.ts';
-import { readJson } from '../../util/input/json.ts';
+import { DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
+import { inSlices, mapEach } from '../../util/slices.ts';
+import { call, type Steps } from '../../util/steps.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { RULES } from '../placement/rules-json.ts';
 import { vmName } from '../schemas.ts';
 import { currentSpec, type DiskFacts, diskHost } from '../vms/boot-spec.ts';
+import { jsonParts, parseParts } from './json-parts.ts';
 import { documentsSchema, type SavedDocument } from './saved-documents.ts';
 
 export interface SavedVm {
@@ -33,41 +37,59 @@ const FORMAT = 'dwcp backup 1';
 /** Older releases refuse this format. They would read the first one, and drop its documents. */
 const FORMAT_WITH_DOCUMENTS = 'dwcp backup 2';
 
-const savedSchema: z.ZodType<Saved> = z.object({
+/** The file, its content and the list of VMs. Each VM is below these levels of the JSON. */
+const LEVELS = 3;
+
+const vmSchema: z.ZodType<SavedVm> = z.object({
+  vm: vmName,
+  definition: DEFINITIONS.schema.nullable(),
+  rules: RULES.schema.nullable(),
+});
+const savedSchema = z.object({
   cluster: z.string().max(64),
   takenAtMs: z.number(),
-  vms: z.array(
-    z.object({
-      vm: vmName,
-      definition: DEFINITIONS.schema.nullable(),
-      rules: RULES.schema.nullable(),
-    }),
-  ),
+  vms: z.array(z.unknown()),
   documents: documentsSchema.optional(),
 });
 const fileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
 
-export function encodeBackup(content: Saved, digest: SnapshotDigest): string {
+/** A backup can have 100 MB, so it is written and read in slices. */
+export interface BackupTools {
+  readonly digest: SnapshotDigest;
+  readonly clock: Clock;
+}
+
+/** Returns the file's text in parts. */
+export function* encodeBackup(content: Saved, tools: BackupTools): Steps<readonly string[]> {
   const format = content.documents === undefined ? FORMAT : FORMAT_WITH_DOCUMENTS;
-  const file = { format, sha256: checksum(content, digest), content };
-  return `${JSON.stringify(file, null, 2)}\n`;
+  const file = { format, sha256: yield* checksum(content, tools), content };
+  const parts = mapEach(jsonParts(file, LEVELS, '  '), (part) => part);
+  return [...(yield* inSlices(tools.clock, parts)), '\n'];
 }
 
 /** Throws a `DwcpError` unless the whole file is sound. */
-export function decodeBackup(text: string, digest: SnapshotDigest): Saved {
-  const file = fileSchema.safeParse(readJson(text.replace(/^\uFEFF/, ''))).data;
+export function* decodeBackup(parts: readonly string[], tools: BackupTools): Steps<Saved> {
+  const [first = '', ...rest] = parts.filter((part) => part !== '');
+  const parsing = parseParts([first.replace(/^\uFEFF/, ''), ...rest], LEVELS);
+  const file = fileSchema.safeParse(yield* inSlices(tools.clock, parsing)).data;
   if (file === undefined) throw unusable('it is truncated, or is no backup of dwcp');
   if (file.format !== FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
     throw unusable('another release of dwcp wrote it');
   }
-  if (!hasChecksum(file.content ?? null, file.sha256, digest)) {
+  if (!(yield* hasChecksum(file.content ?? null, file.sha256, tools))) {
     throw unusable(
       'its checksum does not match, so it was damaged or edited, or a program such as "jq -S" reordered its keys',
     );
   }
-  const saved = savedSchema.safeParse(file.content);
-  if (saved.success) return saved.data;
-  throw unusable(`${saved.error.issues[0]?.path.join('.')} is invalid`);
+  const saved = valid(savedSchema, file.content, []);
+  const vms = mapEach(saved.vms.entries(), ([at, vm]) => valid(vmSchema, vm, ['vms', at]));
+  return { ...saved, vms: yield* inSlices(tools.clock, vms) };
+}
+
+function valid<T>(schema: z.ZodType<T>, value: unknown, path: readonly PropertyKey[]): T {
+  const read = schema.safeParse(value);
+  if (read.success) return read.data;
+  throw unusable(`${[...path, ...(read.error.issues[0]?.path ?? [])].join('.')} is invalid`);
 }
 
 /** The definition, freed from this cluster's epochs and revisions. */
@@ -87,13 +109,16 @@ export function portable(vm: string, definition: Definition, facts: DiskFacts): 
   return { ...rest, spec: current.value, images: host === null ? null : { host, epoch } };
 }
 
-function checksum(content: unknown, digest: SnapshotDigest): string {
-  return digest(new TextEncoder().encode(JSON.stringify(content)));
+function* checksum(content: unknown, { digest, clock }: BackupTools): Steps<string> {
+  const utf8 = new TextEncoder();
+  const encoding = mapEach(jsonParts(content, LEVELS - 1, ''), (part) => utf8.encode(part));
+  const parts = yield* inSlices(clock, encoding);
+  return yield* call<string>((done) => hashParts(digest, parts, (sum) => done(succeeded(sum))));
 }
 
-function hasChecksum(content: unknown, sha256: string, digest: SnapshotDigest): boolean {
+function* hasChecksum(content: unknown, sha256: string, tools: BackupTools): Steps<boolean> {
   try {
-    return checksum(content, digest) === sha256;
+    return (yield* checksum(content, tools)) === sha256;
   } catch {
     // `JSON.parse` accepts nesting that overflows the stack of `JSON.stringify`.
     return false;

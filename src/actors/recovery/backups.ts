@@ -1,25 +1,30 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. None of them starts a VM or gives it an owner. */
 
 import type { DwcpNode } from '../../api.ts';
-import type { Backup, RestoreReport } from '../../ports/recovery.ts';
+import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.ts';
 import type { VmPorts } from '../../ports/vms.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { COLLECTION_LIMITS } from '../../protocols/ownership/collections/types.ts';
 import { hasHadIdentity } from '../../protocols/recovery/record.ts';
 import { needsUpgrade, undefinedVm } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { callEach, runPlainSteps } from '../../util/steps.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { inSlices, mapEach } from '../../util/slices.ts';
+import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { RULES } from '../placement/rules-json.ts';
-import { decodeBackup, encodeBackup, portable, type Saved } from './backup-file.ts';
+import {
+  type BackupTools,
+  decodeBackup,
+  encodeBackup,
+  portable,
+  type Saved,
+} from './backup-file.ts';
 import { createDocument, keyOf, type SavedDocument, savedDocuments } from './saved-documents.ts';
 
-export interface BackupParts extends ShelfParts, Pick<VmPorts, 'lastImageEpoch'> {
+export interface BackupParts extends ShelfParts, BackupTools, Pick<VmPorts, 'lastImageEpoch'> {
   readonly applied: AppliedLog;
-  readonly digest: SnapshotDigest;
   readonly wallMs: () => number;
   /** The members whose release would start an unconfirmed VM. */
   readonly olderHosts: () => readonly string[];
@@ -40,10 +45,20 @@ export class Backups {
     this.#definitions = new Shelf(parts, DEFINITIONS);
   }
 
-  /** Works without a quorum too, which is when a backup is needed most. */
   take(done: Completion<Backup>): void {
-    if (this.#parts.applied.group().leader === null) return done(this.#backup(false));
-    this.#definitions.catchUp(({ ok }) => done(this.#backup(ok)));
+    this.takeInParts((taken) => {
+      if (!taken.ok) return done(taken);
+      const { parts, ...rest } = taken.value;
+      // Unlike `join`, this copies nothing until the text is used.
+      done(succeeded({ text: parts.reduce((text, part) => text + part, ''), ...rest }));
+    });
+  }
+
+  /** Works without a quorum too, which is when a backup is needed most. */
+  takeInParts(done: Completion<BackupInParts>): void {
+    const take = (isCurrent: boolean): void => runPlainSteps(this.#backup(isCurrent), done);
+    if (this.#parts.applied.group().leader === null) take(false);
+    else this.#definitions.catchUp(({ ok }) => take(ok));
   }
 
   /**
@@ -51,15 +66,12 @@ export class Backups {
    * simulated host that runs no embedder.
    */
   restore(
-    text: string,
+    text: string | readonly string[],
     documents: DwcpNode['documents'] | null,
     done: Completion<RestoreReport>,
   ): void {
-    const saved = outcomeOf(() => decodeBackup(text, this.#parts.digest));
-    if (!saved.ok) return done(saved);
-    this.#definitions.catchUp((caughtUp) => {
-      const refusal = caughtUp.ok ? this.#refusal(saved.value) : caughtUp.error;
-      if (refusal !== null) return done(failed(refusal));
+    runPlainSteps(this.#accept(text), (saved) => {
+      if (!saved.ok) return done(saved);
       const { machine } = this.#parts.applied;
       const rules = new Shelf(this.#parts, RULES);
       const report = { restored: [] as string[], kept: [] as string[] };
@@ -70,7 +82,7 @@ export class Backups {
         if (isKept) continue;
         // The rules go first, because a repeated restore skips a VM that has its definition.
         if (its !== null && rules.document(vm) === undefined)
-          writes.push((next) => rules.put(vm, its, next));
+          writes.push((next) => rules.put(vm, its, next, 'restore'));
         if (definition === null) continue;
         const marked = { ...definition, unconfirmed: 'restored' } as const;
         writes.push((next) => this.#putIfAbsent(vm, marked, next));
@@ -90,7 +102,7 @@ export class Backups {
 
   confirm(named: readonly string[] | null, done: Completion<readonly string[]>): void {
     const definitions = this.#definitions;
-    definitions.catchUp((caughtUp) => {
+    runPlainSteps(this.#catchUp(), (caughtUp) => {
       if (!caughtUp.ok) return done(caughtUp);
       const unknown = named?.find((vm) => definitions.get(vm) === null);
       if (unknown !== undefined) return done(failed(undefinedVm(unknown)));
@@ -108,6 +120,20 @@ export class Backups {
       );
       writeAll(writes, WRITES_AT_ONCE, (written) => done(written.ok ? succeeded(vms) : written));
     });
+  }
+
+  *#catchUp(): Steps<void> {
+    yield* call<void>((done) => this.#definitions.catchUp(done));
+    yield* inSlices(this.#parts.clock, this.#definitions.parseAll());
+  }
+
+  /** Throws unless this cluster may take the backup. */
+  *#accept(text: string | readonly string[]): Steps<Saved> {
+    const saved = yield* decodeBackup(typeof text === 'string' ? [text] : text, this.#parts);
+    yield* this.#catchUp();
+    const refusal = this.#refusal(saved);
+    if (refusal !== null) throw refusal;
+    return saved;
   }
 
   #restoreDocuments(
@@ -140,34 +166,34 @@ export class Backups {
   }
 
   #putIfAbsent(vm: string, definition: Definition, done: Completion<void>): void {
-    if (this.#definitions.document(vm) === undefined) this.#definitions.put(vm, definition, done);
+    if (this.#definitions.document(vm) === undefined)
+      this.#definitions.put(vm, definition, done, 'restore');
     else done(succeeded(undefined));
   }
 
-  #backup(isCurrent: boolean): Parameters<Completion<Backup>>[0] {
-    const { self, applied, lastImageEpoch, digest, wallMs } = this.#parts;
+  *#backup(isCurrent: boolean): Steps<BackupInParts> {
+    const { self, applied, lastImageEpoch, clock, wallMs } = this.#parts;
     const machine = isCurrent ? applied.machine : applied.lastState();
-    if (!isCurrent && applied.end().lastIndex === 0) return failed(noState(self));
+    if (!isCurrent && applied.end().lastIndex === 0) throw noState(self);
     const parts = { ...this.#parts, applied: { machine } };
-    const [definitions, rules] = [
-      new Shelf(parts, DEFINITIONS).all(),
-      new Shelf(parts, RULES).all(),
-    ];
-    const vms = [...new Set([...definitions.keys(), ...rules.keys()])].sort().map((vm) => {
+    const [definitions, rules] = [new Shelf(parts, DEFINITIONS), new Shelf(parts, RULES)];
+    const names = [...new Set([...definitions.names(), ...rules.names()])].sort();
+    // The log may advance between two VMs, but a definition and its history are of one moment.
+    const reading = mapEach(names, (vm) => {
       const definition = definitions.get(vm);
-      const facts = { self, machine, lastImageEpoch };
-      const saved = definition === undefined ? null : portable(vm, definition, facts);
-      return { vm, definition: saved, rules: rules.get(vm) ?? null };
+      const saved = definition && portable(vm, definition, { self, machine, lastImageEpoch });
+      return { vm, definition: saved, rules: rules.get(vm) };
     });
+    const vms = (yield* inSlices(clock, reading)).filter((each) => each.definition ?? each.rules);
     const saved = { cluster: machine.upgrade.identity ?? '', takenAtMs: wallMs(), vms };
     const documents = savedDocuments(machine.collections.byKey);
     const hasDocuments = documents.length > 0;
-    return succeeded({
-      text: encodeBackup({ ...saved, ...(hasDocuments && { documents }) }, digest),
-      vms: [...definitions.keys()],
+    return {
+      parts: yield* encodeBackup({ ...saved, ...(hasDocuments && { documents }) }, this.#parts),
+      vms: vms.flatMap(({ vm, definition }) => (definition === null ? [] : vm)),
       ...(hasDocuments && { documents: documents.map(keyOf) }),
       isCurrent,
-    });
+    };
   }
 
   #refusal({ cluster, vms }: Saved): DwcpError | null {

@@ -76,6 +76,7 @@ export class RecoveryCommands {
       recover: (operator, { isDryRun = false } = {}) =>
         calls.begin((done) => this.recover(operator, isDryRun, done)),
       backup: () => calls.begin((done) => this.backups.take(done)),
+      backupInParts: () => calls.begin((done) => this.backups.takeInParts(done)),
       restore: (text) => calls.begin((done) => this.backups.restore(text, documents, done)),
       confirm: (vms) => calls.begin((done) => this.backups.confirm(vms, done)),
       addWitness: (host) => calls.begin((done) => this.addWitness(host, done)),

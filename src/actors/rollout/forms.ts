@@ -76,6 +76,7 @@ const rollout = z
 
 export const ROLLOUTS: DocumentKind<Rollout> = {
   prefix: 'rollout/',
+  purpose: 'upkeep',
   schema: rollout,
   // Two voters' proposals count as the same if they differ only in the operator's name. The stored
   // roll-out keeps the first operator's name.

@@ -4,11 +4,12 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { NO_RULES } from '../../ports/placement.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
-import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
+import { NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../protocols/vms/boot.ts';
 import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
@@ -29,7 +30,7 @@ import { call, runPlainSteps, type Steps } from '../../util/steps.ts';
 import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
 import { notTaken } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
-import { DEFINITIONS, type Definition, factsOf } from '../definitions/definition.ts';
+import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
@@ -40,6 +41,7 @@ import { fenceMonitorActor } from './fence-monitor.ts';
 import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
 import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
+import { VmListings } from './listings.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
 import { readProof, readRequest } from './requests.ts';
 import { restartActor } from './restarts.ts';
@@ -51,6 +53,7 @@ export interface VmsParts
   readonly fencing: StartNodeOptions['fencing'];
   readonly shutdown: StartNodeOptions['shutdown'];
   readonly placement: SpawnedPlacement;
+  readonly clock: Clock;
 }
 
 const PREFIX = 'vms';
@@ -59,6 +62,7 @@ const DONE: VmInput = { type: 'done' };
 export class SpawnedVms {
   readonly known: HostKnowledge;
   readonly domains: HostDomains;
+  readonly listings: VmListings;
   readonly shutdown: ActorRef<ShutdownNews>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
   serveAdmin: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
@@ -81,6 +85,7 @@ export class SpawnedVms {
         tell(parts.node, { type: 'release', guestName, done }, done),
     });
     this.known = hostKnowledge(parts, this.#definitions, this.domains.known);
+    this.listings = new VmListings(parts, this.#definitions, this.domains);
     this.#procedures = host.spawn(
       procedureActor({
         perform: (vm, action, done) => this.#perform(vm, action, done),
@@ -146,20 +151,6 @@ export class SpawnedVms {
     return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }
 
-  /** The definitions in this host's copy of the log. */
-  list(): readonly DefinedVm[] {
-    return [...this.#definitions.all()].flatMap(([vm, { spec, autostart, unconfirmed }]) => {
-      if (spec.kind === 'libvirt') return [];
-      const owner = this.#parts.ownership.get(vm)?.owner ?? null;
-      const { memoryBytes } = factsOf(vm, spec);
-      const flags = {
-        ...(autostart && { autostart }),
-        ...(unconfirmed && { isUnconfirmed: true }),
-      };
-      return { vm, spec, owner, memoryBytes, ...flags };
-    });
-  }
-
   #showObstacle(vm: string, obstacle: string): void {
     const { self: host, applied, ownership } = this.#parts;
     const command = { type: 'waits', vm, host, obstacle } as const;
@@ -181,7 +172,7 @@ export class SpawnedVms {
     const done = answering(answer, () => DONE);
     switch (action.type) {
       case 'catchUp':
-        return this.#definitions.catchUp(done);
+        return this.listings.catchUp(done);
       case 'survey': {
         const surveyed = answering<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
         return tell(placement.actor, { type: 'survey', done: surveyed }, answer);

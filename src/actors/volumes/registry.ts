@@ -11,7 +11,7 @@ import type { DomainSpec } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { LoggedVolumes, NamedVolume, UsedVolume, VolumeHost } from '../../ports/volumes.ts';
-import { isDeclaredShared, writtenFiles } from '../../protocols/libvirt/definition.ts';
+import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
@@ -24,17 +24,20 @@ import {
   wrongVolume,
 } from '../../protocols/volumes/boot.ts';
 import { isIdentified, needsRenewal, recognise } from '../../protocols/volumes/identity.ts';
-import { type Completion, outcomeOf, succeeded } from '../../util/errors.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
+import { inSlices, mapEach, type Work } from '../../util/slices.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
 import { definedDisks } from '../definitions/defined-disks.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
+import { contentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
 import { refuseOtherWriter } from './writers.ts';
 
 const sampled = z.object({ top: z.string().optional(), summary: z.string().optional() });
 const RECORDS: DocumentKind<VolumeRecord> = {
   prefix: 'volumes/',
+  purpose: 'upkeep',
   schema: z.object({
     host: name,
     revision: amount,
@@ -170,14 +173,19 @@ export class VolumeRegistry {
 
   /** What a copy of the disks of `vm` to this host must respect. */
   loggedFor(vm: string): LoggedVolumes {
+    const sourceEpoch = this.#parts.applied.machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
+    return { sourceEpoch, ofOtherVms: () => inSlices(this.#host.clock, this.#usedByOthers(vm)) };
+  }
+
+  *#usedByOthers(vm: string): Work<readonly UsedVolume[]> {
+    yield* this.#definitions.parseAll();
     const { machine } = this.#parts.applied;
     const vms = new Set([
       ...machine.list().map((each) => each.vm),
       ...this.#definitions.all().keys(),
     ]);
     vms.delete(vm);
-    const sourceEpoch = machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
-    return { sourceEpoch, ofOtherVms: [...vms].flatMap((other) => this.#usedBy(other)) };
+    return (yield* mapEach(vms, (other) => this.#usedBy(other))).flat();
   }
 
   /** A VM that has not run under this release is known by its paths alone. */
@@ -304,7 +312,7 @@ export class VolumeRegistry {
   }
 
   #prune(): void {
-    const gone = [...this.#records.all().keys()].filter((vm) => !this.#exists(vm));
+    const gone = [...this.#records.names()].filter((vm) => !this.#exists(vm));
     for (const vm of gone.slice(0, PRUNED_AT_ONCE)) this.#records.put(vm, null, () => {});
   }
 
@@ -315,7 +323,8 @@ export class VolumeRegistry {
   }
 
   #exists(vm: string): boolean {
-    return this.#parts.applied.machine.get(vm) !== null || this.#definitions.get(vm) !== null;
+    const isDefined = this.#definitions.document(vm) !== undefined;
+    return isDefined || this.#parts.applied.machine.get(vm) !== null;
   }
 
   get #isPbft(): boolean {
@@ -323,13 +332,8 @@ export class VolumeRegistry {
   }
 }
 
-/** A migration looks at every definition of the cluster, so a domain's XML is parsed only once. */
-const domainFiles = new WeakMap<StoredSpec, readonly string[]>();
-
 function filesOf(spec: StoredSpec): readonly string[] {
   if (spec.kind === 'memory') return [];
   if (spec.kind === 'qemu') return [...spec.sharedDisks, ...spec.localDisks];
-  const files = outcomeOf(() => domainFiles.get(spec) ?? writtenFiles(spec));
-  if (files.ok) domainFiles.set(spec, files.value);
-  return files.ok ? files.value : [];
+  return contentsOf(spec)?.files ?? [];
 }

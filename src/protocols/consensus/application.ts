@@ -4,6 +4,8 @@ export interface Application {
   execute(command: Uint8Array, index: number): Uint8Array;
   /** Must return identical bytes for the same state on every replica. */
   encode(): Uint8Array;
+  /** The bytes of `encode` in parts that never change. A large state can so avoid one long copy. */
+  encodeInParts?(): readonly Uint8Array[];
   restore(bytes: Uint8Array): void;
 }
 
@@ -17,4 +19,15 @@ export interface AuthoredApplication {
 }
 
 /** Identifies a snapshot by the SHA-256 of its bytes, in lower-case hex. */
-export type SnapshotDigest = (data: Uint8Array) => string;
+export interface SnapshotDigest {
+  (data: Uint8Array): string;
+  /**
+   * Hashes the parts as one, over many turns of the event loop, and copies them to `into`. Without
+   * it, large data is hashed at once too.
+   */
+  readonly inSlices?: (
+    parts: readonly Uint8Array[],
+    into: Uint8Array | null,
+    done: (digest: string) => void,
+  ) => void;
+}

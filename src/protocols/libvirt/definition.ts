@@ -1,6 +1,7 @@
 /** What a domain's XML says about its size and the files that it writes to. */
 
 import type { DomainSpec } from '../../ports/domains.ts';
+import { outcomeOf } from '../../util/errors.ts';
 import { EMPTY_VM, type VmFacts } from '../placement/cluster.ts';
 import {
   type DiskPlace,
@@ -28,16 +29,29 @@ const EMULATED_TPM = (backend: XmlElement): boolean => backend.attributes['type'
 export const NEEDS_LIBVIRT: Readonly<Record<string, string>> = { hypervisor: 'libvirt' };
 
 export function domainFacts(vm: string, xml: string): VmFacts {
-  const root = parseXml(xml);
+  const root = parseHead(xml) ?? parseXml(xml);
   // libvirt always writes the size in KiB.
   const memoryBytes = (Number(textAt(root, 'memory')) || 0) * 1024;
   const cpus = Number(attributeAt(root, 'vcpu', 'current') ?? textAt(root, 'vcpu')) || 1;
   return { ...EMPTY_VM, name: vm, memoryBytes, cpus, machine: NEEDS_LIBVIRT };
 }
 
+/**
+ * The domain up to its devices, which are most of the text. Null unless that part is well-formed
+ * and has the sizes, as it does when libvirt wrote it.
+ */
+function parseHead(xml: string): XmlElement | null {
+  const end = xml.indexOf('<devices>');
+  const head = end < 0 ? null : outcomeOf(() => parseXml(`${xml.slice(0, end)}</domain>`));
+  return head?.ok && find(head.value, 'memory') && find(head.value, 'vcpu') ? head.value : null;
+}
+
 /** The images, NVRAM and TPM state that the domain writes to. Network disks are left out. */
 export function writtenFiles({ xml, uuid }: Pick<DomainSpec, 'xml' | 'uuid'>): readonly string[] {
-  const root = parseXml(xml);
+  return filesWrittenBy(parseXml(xml), uuid);
+}
+
+export function filesWrittenBy(root: XmlElement, uuid: string): readonly string[] {
   const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
   const nvram = findAll(root, 'os/nvram').map((each) => sourceOf(each) ?? each.text.trim());
   const tpm = emulatedTpms(root).map(

@@ -4,6 +4,7 @@
  */
 import { assert } from '../../util/assert.ts';
 import { getU64, putU64 } from '../consensus/sessions/command.ts';
+import { joined } from '../consensus/sessions/table.ts';
 
 const U64_BYTES = 8;
 const FIRST_CAPACITY = 256;
@@ -22,6 +23,8 @@ export function utf8Length(text: string): number {
 export class ByteWriter {
   #bytes = new Uint8Array(FIRST_CAPACITY);
   #length = 0;
+  /** What precedes `#bytes`. */
+  readonly #parts: Uint8Array[] = [];
 
   byte(value: number): this {
     const at = this.#reserve(1);
@@ -70,6 +73,14 @@ export class ByteWriter {
     return this;
   }
 
+  /** Like `append`, but without a copy, so `bytes` must never change. */
+  share(bytes: Uint8Array): this {
+    if (this.#length > 0) this.#parts.push(this.#bytes.slice(0, this.#length));
+    this.#length = 0;
+    this.#parts.push(bytes);
+    return this;
+  }
+
   list<T>(items: readonly T[], write: (item: T) => void): this {
     this.number(items.length);
     for (const item of items) write(item);
@@ -83,7 +94,12 @@ export class ByteWriter {
   }
 
   finish(): Uint8Array {
+    if (this.#parts.length > 0) return joined(this.finishInParts());
     return this.#bytes.slice(0, this.#length);
+  }
+
+  finishInParts(): readonly Uint8Array[] {
+    return [...this.#parts, this.#bytes.slice(0, this.#length)];
   }
 
   /** Writes the text without its length, and returns that length in bytes. */
@@ -166,7 +182,22 @@ export class ByteReader {
     return this.#text(this.number());
   }
 
+  /** Passes over a document without decoding it. */
+  skipDocument(): void {
+    const length = this.number();
+    if (this.#at + length > this.#bytes.length) this.damaged(null);
+    else this.#at += length;
+  }
+
+  /** Returns what `read` returns, and a view of the bytes that it consumed. */
+  withBytes<T>(read: () => T): readonly [T, Uint8Array] {
+    const from = this.#at;
+    return [read(), this.#bytes.subarray(from, this.#at)];
+  }
+
   #text(length: number): string {
+    const ascii = length <= NAME_BYTES_MAX ? this.#ascii(length) : null;
+    if (ascii !== null) return ascii;
     const bytes = this.#bytes.subarray(this.#at, this.#at + length);
     if (bytes.length < length) return this.damaged('');
     this.#at += length;
@@ -175,6 +206,18 @@ export class ByteReader {
     } catch {
       return this.damaged('');
     }
+  }
+
+  /** Null for other text. A snapshot has many names, for which `TextDecoder` is slow to start. */
+  #ascii(length: number): string | null {
+    const codes = new Array<number>(length);
+    for (let at = 0; at < length; at += 1) {
+      const code = this.#bytes[this.#at + at];
+      if (code === undefined || code >= 0x80) return null;
+      codes[at] = code;
+    }
+    this.#at += length;
+    return String.fromCharCode(...codes);
   }
 
   damaged<T>(instead: T): T {

@@ -10,30 +10,23 @@ import type { Charter } from './charter.ts';
 import { readDraft, writeDraft } from './codec.ts';
 import { Drafts } from './drafts.ts';
 import type { HostTable } from './hosts.ts';
+import { LoggedDocument } from './logged-document.ts';
+import { DOCUMENT_BYTES_MAX, FORMAT_3_CHARS_MAX } from './quota.ts';
 import type { DocumentCommand, DocumentDraft, OwnershipRefusal } from './types.ts';
 
-export interface LoggedDocument {
-  /** Starts at 1 and is unique across all changes of all documents. */
-  readonly revision: number;
-  readonly text: string;
-  /** Remarks that hosts added to this revision, the oldest first. */
-  readonly notes: readonly string[];
-}
-
-/** The limit on all documents, in characters, because every snapshot contains them all. */
-const SIZE_MAX = 8 << 20;
-/** A fixed size added for each document, so that the limit also bounds the number of empty ones. */
-const OVERHEAD = 300;
 const NOTES_MAX = 4096;
 
 export class Documents {
   readonly #drafts: Drafts;
   readonly #charter: Charter;
+  readonly #hasFormat4: () => boolean;
+  readonly #byPrefix = new Map<string, ReadonlyMap<string, LoggedDocument>>();
   #byKey = new Map<string, LoggedDocument>();
   #lastRevision = 0;
-  #size = 0;
+  #sizeBytes = 0;
 
-  constructor(hosts: HostTable, charter: Charter) {
+  constructor(hosts: HostTable, charter: Charter, hasFormat4: () => boolean) {
+    this.#hasFormat4 = hasFormat4;
     this.#drafts = new Drafts(hosts);
     this.#charter = charter;
   }
@@ -44,6 +37,24 @@ export class Documents {
 
   get byKey(): ReadonlyMap<string, LoggedDocument> {
     return this.#byKey;
+  }
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  /**
+   * The documents whose keys begin with `prefix`, sorted by the rest of the key. It is the same map
+   * until one of them changes, so what is derived from it can be kept under it.
+   */
+  withPrefix(prefix: string): ReadonlyMap<string, LoggedDocument> {
+    const known = this.#byPrefix.get(prefix);
+    if (known !== undefined) return known;
+    const found = [...this.#byKey.values()].filter(({ key }) => key.startsWith(prefix));
+    found.sort((a, b) => (a.key < b.key ? -1 : 1));
+    const byName = new Map(found.map((each) => [each.key.slice(prefix.length), each]));
+    this.#byPrefix.set(prefix, byName);
+    return byName;
   }
 
   draftsOf(key: string): readonly DocumentDraft[] {
@@ -64,7 +75,7 @@ export class Documents {
   /** For a forced recovery, which must not fail: writes a document even beyond the size limit. */
   overwrite(key: string, text: string): void {
     this.#lastRevision += 1;
-    this.#store(key, { revision: this.#lastRevision, text, notes: [] });
+    this.#store(key, LoggedDocument.of(key, this.#lastRevision, text, []));
   }
 
   #put({ host, key, revision, text }: DocumentDraft): OwnershipRefusal | null {
@@ -74,7 +85,8 @@ export class Documents {
     if (revision !== (known?.revision ?? 0)) return 'otherRevision';
     const unbacked = this.#isVerifying ? this.#drafts.submit({ host, key, revision, text }) : null;
     if (unbacked !== null) return unbacked;
-    const next = text === null ? undefined : { revision: this.#lastRevision + 1, text, notes: [] };
+    const next =
+      text === null ? undefined : LoggedDocument.of(key, this.#lastRevision + 1, text, []);
     if (!this.#replace(key, next)) return 'full';
     this.#lastRevision += 1;
     this.#drafts.forget(key);
@@ -92,19 +104,36 @@ export class Documents {
     if (known?.revision !== revision) return 'otherRevision';
     if (known.notes.includes(note)) return null;
     const notes = [...known.notes, note];
-    return notes.length <= NOTES_MAX && this.#replace(key, { ...known, notes }) ? null : 'full';
+    if (notes.length > NOTES_MAX) return 'full';
+    return this.#replace(key, LoggedDocument.of(key, revision, known.text, notes)) ? null : 'full';
   }
 
   /** Returns false and changes nothing if `next` would exceed the size limit. */
   #replace(key: string, next: LoggedDocument | undefined): boolean {
-    const size = this.#size - sizeOf(this.#byKey.get(key)) + sizeOf(next);
-    if (size > Math.max(SIZE_MAX, this.#size)) return false;
+    if (next !== undefined && !this.#fits(next)) return false;
     this.#store(key, next);
     return true;
   }
 
+  /** A document that does not grow always fits. */
+  #fits(next: LoggedDocument): boolean {
+    const before = this.#byKey.get(next.key);
+    const addedBytes = next.sizeBytes - (before?.sizeBytes ?? 0);
+    const totalBytes = this.#sizeBytes + addedBytes;
+    if (this.#hasFormat4()) return addedBytes <= 0 || totalBytes <= DOCUMENT_BYTES_MAX;
+    // A text has no more characters than bytes, so they are counted only near the limit.
+    if (totalBytes <= FORMAT_3_CHARS_MAX) return true;
+    const addedChars = next.sizeChars - (before?.sizeChars ?? 0);
+    let totalChars = addedChars;
+    for (const { sizeChars } of this.#byKey.values()) totalChars += sizeChars;
+    return addedChars <= 0 || totalChars <= FORMAT_3_CHARS_MAX;
+  }
+
   #store(key: string, next: LoggedDocument | undefined): void {
-    this.#size += sizeOf(next) - sizeOf(this.#byKey.get(key));
+    this.#sizeBytes += (next?.sizeBytes ?? 0) - (this.#byKey.get(key)?.sizeBytes ?? 0);
+    for (const prefix of this.#byPrefix.keys()) {
+      if (key.startsWith(prefix)) this.#byPrefix.delete(prefix);
+    }
     if (next === undefined) this.#byKey.delete(key);
     else this.#byKey.set(key, next);
   }
@@ -118,10 +147,8 @@ export class Documents {
    * so it is the same on every replica.
    */
   write(writer: ByteWriter): void {
-    writer.number(this.#lastRevision).list([...this.#byKey], ([key, { revision, text, notes }]) => {
-      writer.name(key).number(revision).document(text);
-      writer.list(notes, (note) => writer.name(note));
-    });
+    writer.number(this.#lastRevision);
+    writer.list([...this.#byKey.values()], ({ encoded }) => writer.share(encoded));
     writer.list(this.#drafts.all, (draft) => writeDraft(writer, draft));
   }
 
@@ -133,18 +160,14 @@ export class Documents {
     this.#byKey = new Map();
     this.#drafts.all = [];
     this.#lastRevision = 0;
-    this.#size = 0;
+    this.#sizeBytes = 0;
+    this.#byPrefix.clear();
     if (reader.isWhole) return;
     this.#lastRevision = reader.number();
     reader.list(() => {
-      const [key, revision, text] = [reader.name(), reader.number(), reader.document()];
-      this.#store(key, { revision, text, notes: reader.list(() => reader.name()) });
+      const document = new LoggedDocument(reader);
+      this.#store(document.key, document);
     });
     this.#drafts.all = reader.list(() => readDraft(reader));
   }
-}
-
-function sizeOf(document: LoggedDocument | undefined): number {
-  if (document === undefined) return 0;
-  return document.notes.reduce((sum, { length }) => sum + length, OVERHEAD + document.text.length);
 }

@@ -93,7 +93,7 @@ export class OwnershipMachine implements Application {
     this.hosts = new HostTable(options.initialVoters ?? [], this.#limits.hosts);
     this.charter = new Charter(options.engine ?? 'raft', this.hosts);
     this.testimonies = new Testimonies(this.hosts);
-    this.documents = new Documents(this.hosts, this.charter);
+    this.documents = new Documents(this.hosts, this.charter, () => this.upgrade.isLatest);
     const recoveries = (): number => recoveryOf(this).formerIdentities.length;
     this.collections = new Collections(this.hosts, this.charter, recoveries);
     this.upgrade = new Upgrade(() =>
@@ -336,6 +336,14 @@ export class OwnershipMachine implements Application {
   }
 
   encode(): Uint8Array {
+    return this.#write().finish();
+  }
+
+  encodeInParts(): readonly Uint8Array[] {
+    return this.#write().finishInParts();
+  }
+
+  #write(): ByteWriter {
     const writer = new ByteWriter();
     if (!this.hosts.isBootstrapping) this.hosts.write(writer.number(WITH_HOSTS));
     writer.number(this.#epochGone).number(this.#boots.size);
@@ -362,10 +370,10 @@ export class OwnershipMachine implements Application {
       if (this.upgrade.isLatest) this.wanted.write(writer);
       this.collections.write(writer);
     }
-    return writer.finish();
+    return writer;
   }
 
-  /** Replaces the whole state. `bytes` must be exactly what `encode` wrote. */
+  /** Replaces the whole state. `bytes` must be exactly what `encode` wrote, and must not change. */
   restore(bytes: Uint8Array): void {
     const reader = new ByteReader(bytes);
     const before = this.#vms;

@@ -1,7 +1,7 @@
 /**
  * Upgrades the data format of the cluster's replicated log. One entry enables the rules of the
  * highest format that every host supports. Format 3 gives the cluster its id, and format 4 adds
- * the wanted states of VMs.
+ * the wanted states of VMs and a larger quota of documents.
  *
  * Until that entry, every replica must have the same state and give the same results as one that
  * runs an older release. An agent therefore announces its release inside the nonce that it logs at

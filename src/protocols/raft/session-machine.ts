@@ -97,11 +97,16 @@ export class SessionMachine {
    * are included so that a retried command is still recognized after a restore.
    */
   encode(): Uint8Array {
+    return joined(this.encodeInParts());
+  }
+
+  encodeInParts(): readonly Uint8Array[] {
     const sessions = this.#sessions.encode();
     const header = new Uint8Array(2 * U64_BYTES);
     putU64(header, 0, this.#appliedIndex);
     putU64(header, U64_BYTES, sessions.length);
-    return joined([header, sessions, this.#application.encode()]);
+    const application = this.#application;
+    return [header, sessions, ...(application.encodeInParts?.() ?? [application.encode()])];
   }
 
   restore(bytes: Uint8Array): readonly Settled[] {

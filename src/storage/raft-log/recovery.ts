@@ -6,10 +6,11 @@
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { hashParts } from '../../protocols/consensus/hashing.ts';
 import { reaches } from '../../protocols/raft/damage.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
-import { type Completion, outcomeOf, succeeded } from '../../util/errors.ts';
+import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import {
   type LogSummary,
@@ -249,23 +250,21 @@ function checkSnapshot(
   const length = snapshot.sizeBytes + SNAPSHOT_HEADER_BYTES_MAX;
   disk.readAt(file, 0, length, (outcome) => {
     if (!outcome.ok) return done(outcome);
-    done(
-      outcomeOf(() => {
-        const bytes = outcome.value;
-        if (bytes.length === 0)
-          throw corrupt(file, 0, 'this saved copy of the cluster state is missing or empty');
-        const { dataAt, snapshot: stored } = readSnapshotHeader(bytes, identity, file);
-        const data = bytes.subarray(dataAt, dataAt + snapshot.sizeBytes);
-        const isIt = stored.index === snapshot.index && stored.digest === snapshot.digest;
-        if (!isIt || data.length !== snapshot.sizeBytes || digest(data) !== snapshot.digest) {
-          throw corrupt(
-            file,
-            dataAt,
-            'this saved copy of the cluster state does not match the checksum in its name',
-          );
-        }
-      }),
-    );
+    const bytes = outcome.value;
+    if (bytes.length === 0) {
+      const what = 'this saved copy of the cluster state is missing or empty';
+      return done(failed(corrupt(file, 0, what)));
+    }
+    const header = outcomeOf(() => readSnapshotHeader(bytes, identity, file));
+    if (!header.ok) return done(header);
+    const { dataAt, snapshot: stored } = header.value;
+    const data = bytes.subarray(dataAt, dataAt + snapshot.sizeBytes);
+    const isIt = stored.index === snapshot.index && stored.digest === snapshot.digest;
+    hashParts(digest, [data], (sum) => {
+      const isSound = isIt && data.length === snapshot.sizeBytes && sum === snapshot.digest;
+      const what = 'this saved copy of the cluster state does not match the checksum in its name';
+      done(isSound ? succeeded(undefined) : failed(corrupt(file, dataAt, what)));
+    });
   });
 }
 

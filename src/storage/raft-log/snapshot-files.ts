@@ -2,6 +2,7 @@
 import type { Disk } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import { hashParts } from '../../protocols/consensus/hashing.ts';
 import type { PersistSnapshotChunk, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
@@ -163,7 +164,9 @@ export class SnapshotFiles {
     this.#disk.readAt(PARTIAL_FILE, layout?.dataAt ?? 0, length, (outcome) => {
       if (!outcome.ok) return done(failed(atPlace(PARTIAL_FILE, 0, outcome.error)));
       const data = outcome.value;
-      done(succeeded(data.length === snapshot.sizeBytes && this.#digest(data) === snapshot.digest));
+      hashParts(this.#digest, [data], (digest) =>
+        done(succeeded(data.length === snapshot.sizeBytes && digest === snapshot.digest)),
+      );
     });
   }
 

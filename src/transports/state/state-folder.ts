@@ -76,13 +76,20 @@ export class StateFolder {
   async read(): Promise<Uint8Array | null> {
     const chunks = await this.chunks();
     if (chunks === null) return null;
-    const parts = await eachOf(chunks, async (chunk) => {
+    let sizeBytes = 0;
+    const places = chunks.map((chunk) => {
+      sizeBytes += chunk.sizeBytes;
+      return { chunk, offset: sizeBytes - chunk.sizeBytes };
+    });
+    const whole = Buffer.alloc(sizeBytes);
+    // Each chunk is copied as it comes, because one copy of all would hold up the event loop.
+    await eachOf(places, async ({ chunk, offset }) => {
       const stored = await this.#stored(chunk);
       const bytes = stored && (await unpack(chunk, stored));
       if (bytes === null) throw this.#damaged(chunk.hash);
-      return bytes;
+      whole.set(bytes, offset);
     });
-    return Buffer.concat(parts);
+    return whole;
   }
 
   #stored(chunk: StateChunk): Promise<Buffer | null> {

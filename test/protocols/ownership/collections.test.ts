@@ -104,7 +104,13 @@ test('a snapshot reports its net changes in the order of the log', () => {
 test("the embedder's quota and that of VM definitions are independent", () => {
   const log = new LoggedVm();
   const define = (at: number) =>
-    log.apply({ type: 'put', host: 'a', key: `vm/${at}`, revision: 0, text: 'x'.repeat(130_000) });
+    log.apply({
+      type: 'put',
+      host: 'a',
+      key: `vm/${at}`,
+      revision: 0,
+      text: 'x'.repeat(1_560_000),
+    });
   const half = 'é'.repeat((COLLECTION_LIMITS.textBytes - 2) / 2);
   for (let at = 0; at < 32; at += 1) assert.equal(define(at), 'ok');
   for (let at = 10; at < 74; at += 1) run(log.machine, batch('a', put(`${at}`, half)));

@@ -27,6 +27,15 @@ function answers(machine: OwnershipMachine, ...commands: readonly OwnershipComma
   return all.map((answer) => (answer?.ok ? 'ok' : answer?.code)).join(' ');
 }
 
+function contentsOf({ documents }: OwnershipMachine): readonly unknown[] {
+  return [...documents.byKey].map(([key, { revision, text, notes }]) => [
+    key,
+    revision,
+    text,
+    notes,
+  ]);
+}
+
 test('until every founder is upgraded, a document is to the log what unknown bytes are', () => {
   const machine = bootstrapped('raft', ['a', 'b']);
   machine.apply({ type: 'begin', host: 'c', bootCount: 1, nonce: 'c0ffee' });
@@ -55,7 +64,8 @@ test('of two changes to one revision the first wins, and notes belong to their r
   const note = { type: 'annotate', host: 'a', key: 'k', revision: 1, note: 'n' } as const;
   assert.equal(answers(machine, put('a', 0, 'x'), put('b', 0, 'y')), 'ok otherRevision');
   assert.equal(answers(machine, note, note, put('a', 0, 'x')), 'ok ok ok');
-  assert.deepEqual(machine.documents.byKey.get('k'), { revision: 1, text: 'x', notes: ['n'] });
+  const { revision, text, notes } = machine.documents.byKey.get('k') ?? {};
+  assert.deepEqual({ revision, text, notes }, { revision: 1, text: 'x', notes: ['n'] });
   assert.equal(answers(machine, put('a', 1, null), put('a', 0, 'x'), note), 'ok ok otherRevision');
 });
 
@@ -91,7 +101,7 @@ test('a replica that is restored before every entry stays equal to a replica tha
       const restored = bootstrapped(engine);
       restored.restore(steady.encode());
       assert.equal(answers(restored, entry), answers(steady, entry));
-      assert.deepEqual(restored.documents.byKey, steady.documents.byKey);
+      assert.deepEqual(contentsOf(restored), contentsOf(steady));
       assert.deepEqual(restored.encode(), steady.encode());
     }
   });

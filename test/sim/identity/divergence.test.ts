@@ -52,3 +52,25 @@ it('a log that never rests is compared too', () => {
   cluster.group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');
   assert.equal(cluster.log('d').outvotedAt?.index, DIGEST_EVERY_ENTRIES);
 });
+
+it('a large state reaches a restarted non-voter, and is compared too', () => {
+  const cluster = new WatchedCluster(HOSTS, 'raft', ['a', 'b', 'c']);
+  const { group } = cluster;
+  cluster.identityOf(HOSTS);
+  group.host('d').crash();
+  cluster.pass(6);
+  for (let at = 0; at < 80; at += 1) {
+    const put = { type: 'put', host: 'a', key: `k${at}`, revision: 0 } as const;
+    group.node('a').ownership.propose({ ...put, text: 'x'.repeat(60_000) }, null, () => {});
+  }
+  const hasAll = (host: string): boolean => cluster.log(host).machine.documents.byKey.size === 80;
+  group.until(() => hasAll('a'), 'a has the documents');
+  group.agents.restart(group.host('d'));
+  group.until(() => group.runs('d') && hasAll('d'), 'd has the documents');
+  cluster.pass(4);
+  assert.deepEqual(cluster.view('d')?.disagreeing, []);
+
+  cluster.log('d').machine.documents.overwrite('k0', 'y'.repeat(60_000));
+  assert.equal(cluster.register('a', 'vm1'), 'done');
+  group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');
+});

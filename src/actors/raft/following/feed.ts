@@ -4,6 +4,7 @@
  */
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
+import { type Hashed, joinAndHash } from '../../../protocols/consensus/hashing.ts';
 import { entryBytes } from '../../../protocols/raft/entry-size.ts';
 import type { Entry } from '../../../protocols/raft/types.ts';
 import { entryToWire, replicaPath } from '../wire.ts';
@@ -23,7 +24,7 @@ export interface FeedOptions {
   readonly members: readonly string[];
   readonly digest: SnapshotDigest;
   /** The whole state as of the last applied entry. */
-  readonly encode: () => { readonly index: number; readonly data: Uint8Array };
+  readonly encode: () => { readonly index: number; readonly parts: readonly Uint8Array[] };
   /** The current term and commit index, which every message to a follower includes. */
   readonly status: () => { readonly term: number; readonly commitIndex: number };
   readonly leader: () => string | null;
@@ -41,10 +42,8 @@ interface Kept {
   readonly bytes: number;
 }
 
-interface State {
+interface State extends Hashed {
   readonly index: number;
-  readonly data: Uint8Array;
-  readonly digest: string;
 }
 
 export class ReplicaFeed {
@@ -55,6 +54,7 @@ export class ReplicaFeed {
   /** The index of the newest entry that was committed here. */
   #lastIndex: number;
   #state: State | null = null;
+  #isEncoding = false;
   #hasNews = false;
 
   constructor(options: FeedOptions, appliedIndex: number) {
@@ -159,10 +159,10 @@ export class ReplicaFeed {
 
   #sendState(peer: string, request: dwcp.IRaftFollow): void {
     const isGoingOn = this.#state !== null && request.stateIndex === this.#state.index;
-    if (this.#state === null || (!isGoingOn && !this.#holdsAfter(this.#state.index))) {
-      const { index, data } = this.#options.encode();
-      this.#state = { index, data, digest: this.#options.digest(data) };
-    }
+    if (this.#state === null || (!isGoingOn && !this.#holdsAfter(this.#state.index)))
+      this.#encode();
+    // A large state takes many turns, and the follower asks again.
+    if (this.#state === null) return this.#say(peer, {});
     const { index, data, digest } = this.#state;
     // Nothing is committed yet, or this voter is still loading its own state.
     if (index === 0) {
@@ -178,6 +178,17 @@ export class ReplicaFeed {
       data: data.subarray(offset, offset + MESSAGE_BYTES),
     };
     this.#say(peer, { state });
+  }
+
+  #encode(): void {
+    if (this.#isEncoding) return;
+    this.#isEncoding = true;
+    this.#state = null;
+    const { index, parts } = this.#options.encode();
+    joinAndHash(this.#options.digest, parts, (hashed) => {
+      this.#isEncoding = false;
+      this.#state = { index, ...hashed };
+    });
   }
 
   #say(peer: string, news: Pick<dwcp.IRaftFollowed, 'founders' | 'entries' | 'state'>): void {

@@ -14,9 +14,9 @@ import type { dwcp } from '#wire';
 import type { Random } from '../../../ports/random.ts';
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
-import type { Command, Snapshot } from '../../../protocols/raft/types.ts';
+import type { Command } from '../../../protocols/raft/types.ts';
 import { nextBeatUs } from '../../../util/beat.ts';
-import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { failed, succeeded } from '../../../util/errors.ts';
 import { noQuorum, type ReplicaStatus } from '../../consensus/messages.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import { refuseRequests } from '../../host/unread.ts';
@@ -27,6 +27,8 @@ import { PROPOSAL_LIMITS, REPLICA_LIMITS } from '../options.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from '../proposals.ts';
 import { encodeProposals, replicaPath } from '../wire.ts';
 import { decodeFollowed, decodeRaft, type Followed, type FollowedHeader } from '../wire-decode.ts';
+import { SnapshotDownload } from './download.ts';
+import { noVote, replaced } from './errors.ts';
 import { ReplicaFeed } from './feed.ts';
 
 export interface FollowerOptions {
@@ -84,7 +86,7 @@ class Follower {
   #askedUs = Number.NEGATIVE_INFINITY;
   #heardUs = Number.NEGATIVE_INFINITY;
   #header: FollowedHeader | null = null;
-  #state: { readonly snapshot: Snapshot; readonly parts: Uint8Array; bytes: number } | null = null;
+  #state: SnapshotDownload | null = null;
   #told = '';
 
   constructor(options: FollowerOptions, context: FollowerContext) {
@@ -134,6 +136,9 @@ class Follower {
         return this.#onEnvelope(message.peer, message.envelope, context);
       case 'tick':
         return this.#tick(context);
+      case 'resume':
+        if (this.#install()) this.#ask(context);
+        return this.#tellStatus();
       default:
         return;
     }
@@ -159,7 +164,7 @@ class Follower {
     if (header.leader !== null || followed.type !== 'nothing') this.#heardUs = context.nowUs();
     if (this.#header?.leader !== header.leader) this.#proposals.sendAgain();
     this.#header = header;
-    if (this.#take(followed)) this.#ask(context);
+    if (this.#take(followed, context)) this.#ask(context);
     this.#propose(context);
     this.#tellStatus();
   }
@@ -168,14 +173,14 @@ class Follower {
    * Handles a reply from the host that supplies the log. Returns true if it brought something new,
    * in which case that host should be asked for more.
    */
-  #take(followed: Followed): boolean {
+  #take(followed: Followed, context: FollowerContext): boolean {
     if (followed.type === 'founders') {
       this.#machine ??= this.#bootstrap(followed.founders);
       return true;
     }
     const machine = this.#machine;
     if (followed.type === 'nothing' || machine === null) return false;
-    if (followed.type === 'state') return this.#takeState(followed, machine);
+    if (followed.type === 'state') return this.#takeState(followed, context);
     const next = machine.appliedIndex + 1;
     const news = followed.entries.filter(({ index }) => index >= next);
     if (news[0]?.index !== next) return false;
@@ -185,28 +190,30 @@ class Follower {
     return true;
   }
 
-  #takeState(
-    { snapshot, offset, data }: Followed & { type: 'state' },
-    machine: ReplicaMachine,
-  ): boolean {
-    if (snapshot.index <= machine.appliedIndex) return false;
-    const { digest } = snapshot;
-    const isSame = this.#state?.snapshot.digest === digest;
-    if (!isSame) this.#state = { snapshot, parts: new Uint8Array(snapshot.sizeBytes), bytes: 0 };
-    const state = this.#state;
-    if (state === null || offset !== state.bytes) return !isSame;
-    state.parts.set(data, offset);
-    state.bytes += data.length;
-    if (state.bytes < snapshot.sizeBytes) return true;
+  #takeState(chunk: Followed & { type: 'state' }, context: FollowerContext): boolean {
+    const { snapshot } = chunk;
+    if (snapshot.index <= (this.#machine?.appliedIndex ?? 0)) return false;
+    const isSame = this.#state?.snapshot.digest === snapshot.digest;
+    if (!isSame) this.#state = new SnapshotDownload(snapshot);
+    if (!this.#state?.add(chunk.offset, chunk.data)) return !isSame;
+    if (!this.#state.isComplete) return true;
+    this.#state.hash(this.#options.digest, context);
+    return this.#install();
+  }
+
+  /** Restores the state from a snapshot that is complete and hashed. Returns false if it did not. */
+  #install(): boolean {
+    const [state, machine] = [this.#state, this.#machine];
+    if (!state?.hashed || machine === null) return false;
+    const { index, digest } = state.snapshot;
     this.#state = null;
-    if (machine.restored(state.snapshot, state.parts)) {
-      this.#feed?.restored(state.snapshot.index);
+    if (index <= machine.appliedIndex) return false;
+    if (machine.restored(state.snapshot, state.hashed)) {
+      this.#feed?.restored(index);
       return true;
     }
-    this.#options.report?.(
-      { digest },
-      "received a corrupt snapshot of the cluster's state; requesting it again",
-    );
+    const what = "received a corrupt snapshot of the cluster's state; requesting it again";
+    this.#options.report?.({ digest }, what);
     return false;
   }
 
@@ -219,7 +226,7 @@ class Follower {
   #newMachine(): ReplicaMachine {
     const { application } = this.#options;
     const nothing = (): void => {};
-    return new ReplicaMachine(application, this.#proposals, this.#options.digest, {
+    return new ReplicaMachine(application, this.#proposals, {
       load: nothing,
       save: nothing,
       applied: (index) => this.#options.onApplied(index),
@@ -272,6 +279,7 @@ class Follower {
 
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
+    this.#install();
     if (this.#feeder !== null && nowUs - this.#heardUs > SILENT_US) this.#leave(context);
     else if (nowUs >= nextBeatUs(this.#askedUs, ASK_EVERY_US)) this.#ask(context);
     this.#proposals.expire(nowUs, () => noQuorum(this.#status()));
@@ -379,19 +387,4 @@ class Follower {
     if (this.#header.leader === null) return `${this.#feeder} knows of no leader`;
     return this.#machine === null ? "this host is still receiving the cluster's state" : null;
   }
-}
-
-/** The proposer retries after this error, on the replica that follows a promotion to voter. */
-function replaced(): DwcpError {
-  const what =
-    'the outcome of the command is unknown: while it was pending, this host became a voter or its consensus service was stopped';
-  return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
-    hint: 'Check with "dwcp status" whether the command took effect before you repeat it.',
-  });
-}
-
-function noVote(host: string, what: string): DwcpError {
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', `"${host}" is not a voter, so it cannot ${what}`, {
-    hint: `Make it a voter with: dwcp group add ${host}`,
-  });
 }

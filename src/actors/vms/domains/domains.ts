@@ -1,9 +1,14 @@
 /** Performs what the procedures of `protocols/vms/domains/` ask of this host's libvirt. */
 
-import type { DefinedDomain, DomainSpec, LocalLibvirt } from '../../../ports/domains.ts';
+import type {
+  DefinedDomain,
+  DomainSpec,
+  DomainSummary,
+  LocalLibvirt,
+} from '../../../ports/domains.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
-import { domainFacts, localFiles } from '../../../protocols/libvirt/definition.ts';
+import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import {
   type DomainAction,
   type DomainKnowledge,
@@ -19,9 +24,11 @@ import {
   outcomeOf,
   succeeded,
 } from '../../../util/errors.ts';
+import { mapEach, type Work } from '../../../util/slices.ts';
 import { attempt } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
-import { acceptDomainSpec, type Definition } from '../../definitions/definition.ts';
+import { acceptDomainSpec, type Definition, factsOf } from '../../definitions/definition.ts';
+import { contentsOf } from '../../definitions/domain-contents.ts';
 import type { KnowledgeParts } from '../knowledge.ts';
 import { HookList } from './hook-list.ts';
 
@@ -34,6 +41,14 @@ export interface DomainParts extends KnowledgeParts {
 
 type Shared = Pick<DomainSpec, 'sharedDisks'>;
 
+/** The domains among one state of the definitions. */
+interface DomainIndex {
+  readonly all: readonly (readonly [vm: string, domain: LoggedDomain])[];
+  readonly vmByUuid: ReadonlyMap<string, string>;
+  readonly uuids: readonly string[];
+  isRead: boolean;
+}
+
 const DONE: VmInput = { type: 'done' };
 
 export class HostDomains {
@@ -41,6 +56,7 @@ export class HostDomains {
   readonly hookList: HookList;
   readonly #parts: DomainParts;
   readonly #starting = new Map<string, { readonly wasAllowed: boolean }>();
+  readonly #indexes = new WeakMap<object, DomainIndex>();
 
   constructor(parts: DomainParts) {
     this.#parts = parts;
@@ -48,43 +64,94 @@ export class HostDomains {
     this.known = {
       hasLibvirt: () => parts.ports.domains?.isPresent() === true,
       get: (vm) => loggedDomain(parts.definitions.get(vm)),
-      vmOf: (uuid) => this.all().find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
+      vmOf: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
       adopterOf: (uuid) => this.hookList.adopterOf(uuid),
       isStarting: (vm) => this.#starting.has(vm),
     };
   }
 
-  all(): readonly (readonly [vm: string, domain: LoggedDomain])[] {
-    return [...this.#parts.definitions.all()].flatMap(([vm, definition]) => {
+  all(): DomainIndex['all'] {
+    return this.#index().all;
+  }
+
+  /** Sorted. */
+  uuids(): readonly string[] {
+    return this.#index().uuids;
+  }
+
+  /** Parses what `all` and `vmOf` need. */
+  parseDefinitions(): Work<void> {
+    return this.#parts.definitions.parseAll();
+  }
+
+  /** Parses the XML of every domain, so that no command has to do it for thousands at once. */
+  *readAhead(): Work<void> {
+    yield* this.parseDefinitions();
+    const index = this.#index();
+    if (index.isRead) return;
+    yield* mapEach(index.all, ([vm, { spec }]) => contentsOf(spec) && factsOf(vm, spec));
+    index.isRead = true;
+  }
+
+  #index(): DomainIndex {
+    const definitions = this.#parts.definitions.all();
+    const known = this.#indexes.get(definitions);
+    if (known !== undefined) return known;
+    const all: [string, LoggedDomain][] = [];
+    const vmByUuid = new Map<string, string>();
+    for (const [vm, definition] of definitions) {
       const domain = loggedDomain(definition);
-      return domain === null ? [] : [[vm, domain] as const];
-    });
+      if (domain === null) continue;
+      all.push([vm, domain]);
+      if (!vmByUuid.has(domain.spec.uuid)) vmByUuid.set(domain.spec.uuid, vm);
+    }
+    const index = { all, vmByUuid, uuids: [...vmByUuid.keys()].sort(), isRead: false };
+    this.#indexes.set(definitions, index);
+    return index;
   }
 
   /** The domains that this host owns and that may have a QEMU here, except those that are `shown`. */
   runningHere(shown: { has(vm: string): boolean }): readonly string[] {
     const { self, ownership, ports } = this.#parts;
-    return this.all()
-      .map(([vm]) => vm)
-      .filter(
-        (vm) => !shown.has(vm) && ownership.get(vm)?.owner === self && ports.domains?.mayRun(vm),
-      );
+    const unseen = ownership.list().filter(({ vm, owner }) => owner === self && !shown.has(vm));
+    return unseen
+      .map(({ vm }) => vm)
+      .filter((vm) => this.known.get(vm) !== null && ports.domains?.mayRun(vm));
   }
 
-  list(): readonly DefinedDomain[] {
-    return this.all().flatMap(([vm, { spec, autostart }]) => {
-      const { kind, uuid, sharedDisks, xml } = spec;
+  *list(): Work<readonly DefinedDomain[]> {
+    yield* this.parseDefinitions();
+    const listed = yield* mapEach(this.all(), ([vm, domain]) => {
+      const { spec } = domain;
+      const [summary, contents] = [this.#summaryOf(vm, domain), contentsOf(spec)];
+      if (summary === null || contents === null) return null;
+      const { kind, uuid, sharedDisks } = spec;
       const proven = this.#parts.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
-      const listed = outcomeOf(() => ({
-        vm,
-        spec: { kind, uuid, sharedDisks, localDisks: localFiles(proven) },
-        owner: this.#parts.ownership.get(vm)?.owner ?? null,
-        memoryBytes: domainFacts(vm, xml).memoryBytes,
-        autostart,
-        ...(this.#parts.definitions.get(vm)?.unconfirmed && { isUnconfirmed: true }),
-      }));
-      return listed.ok ? [listed.value] : [];
+      const localDisks = contents.files.filter(
+        (file) => !isDeclaredShared(file, proven.sharedDisks),
+      );
+      return { ...summary, spec: { kind, uuid, sharedDisks, localDisks } };
     });
+    return listed.filter((each) => each !== null);
+  }
+
+  *summaries(): Work<readonly DomainSummary[]> {
+    yield* this.parseDefinitions();
+    const listed = yield* mapEach(this.all(), ([vm, domain]) => this.#summaryOf(vm, domain));
+    return listed.filter((each) => each !== null);
+  }
+
+  #summaryOf(vm: string, { spec, autostart }: LoggedDomain): DomainSummary | null {
+    const { ownership, definitions } = this.#parts;
+    const facts = outcomeOf(() => factsOf(vm, spec));
+    if (!facts.ok) return null;
+    return {
+      vm,
+      owner: ownership.get(vm)?.owner ?? null,
+      memoryBytes: facts.value.memoryBytes,
+      autostart,
+      ...(definitions.get(vm)?.unconfirmed && { isUnconfirmed: true }),
+    };
   }
 
   homeOf(vm: string, spec: DomainSpec): string | null {
@@ -197,11 +264,12 @@ export class HostDomains {
       ...(autostart && { autostart }),
     };
     const isKnown = this.known.get(vm) !== null;
-    definitions.put(vm, definition, (put) => {
+    const written: Completion<void> = (put) => {
       if (!put.ok || !isKnown) return done(put);
       const id = { name: vm, uuid: spec.uuid };
       done(attempt(() => ports.domains?.declareShared?.(id, spec.sharedDisks)));
-    });
+    };
+    definitions.put(vm, definition, written, isKnown ? 'upkeep' : 'operator');
   }
 
   /** `registered` lets libvirt go on with a start that an operator gave it. */

@@ -8,6 +8,7 @@ import { Reconcile } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmCore } from '../../../protocols/vms/procedure.ts';
 import { nextBeatUs } from '../../../util/beat.ts';
 import type { Completion, Outcome } from '../../../util/errors.ts';
+import { runSlice, type Work } from '../../../util/slices.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { DomainParts, HostDomains } from './domains.ts';
 
@@ -20,6 +21,7 @@ export interface WatchParts extends Pick<DomainParts, 'ownership' | 'warn'> {
 
 type WatchNews =
   | { readonly type: 'look' }
+  | { readonly type: 'readAhead' }
   | { readonly type: 'guarded'; readonly outcome: Outcome<void> }
   | {
       readonly type: 'reconciled';
@@ -34,6 +36,8 @@ type Context = ActorContext<WatchNews>;
 const LOOK_EVERY_US = 1_000_000;
 /** Bounds the load on libvirtd. A host with more domains sees an edit a few seconds later. */
 const AT_ONCE_MAX = 8;
+/** So that a round of this host's domains does not wait for thousands of other hosts' domains. */
+const FOREIGN_PER_ROUND_MAX = 64;
 
 export function domainWatch(parts: WatchParts): SpawnOptions<Watch, WatchNews> {
   return {
@@ -56,6 +60,9 @@ class Watch {
   /** The last problem of each domain, and of the hook under the empty name. */
   readonly #problems = new Map<string, { readonly message: string; readonly count: number }>();
   #round: string[] = [];
+  /** The other hosts' domains that are due, and wait for a later round. */
+  #backlog: string[] = [];
+  #reading: Work<void> | null = null;
 
   constructor(parts: WatchParts, context: Context) {
     const { libvirt, known, domains, run } = parts;
@@ -73,6 +80,7 @@ class Watch {
 
   receive(news: WatchNews, context: Context): void {
     if (news.type === 'look') return this.#look(context);
+    if (news.type === 'readAhead') return this.#readAhead(context);
     if (news.type === 'guarded') return this.#report('', news.outcome, context);
     this.#open.delete(news.vm);
     // An aborted migration leaves the log as it was, but may leave a definition here.
@@ -86,8 +94,10 @@ class Watch {
     lookLater(context);
     context.effect(() => libvirt.reviewOrphans());
     if (ownership.hasCaughtUp?.() === false) return;
+    if (this.#reading === null) this.#readAhead(context);
+    if (!runSlice(context, domains.parseDefinitions()).done) return;
     const all = domains.all();
-    const uuids = all.map(([, { spec }]) => spec.uuid);
+    const uuids = domains.uuids();
     const guarded = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
     context.effect(() => domains.hookList.follow(uuids, guarded));
     if (this.#round.length === 0) this.#beginRound(all.map(([vm]) => vm));
@@ -102,13 +112,28 @@ class Watch {
     }
   }
 
+  #readAhead(context: Context): void {
+    this.#reading ??= this.#parts.domains.readAhead();
+    if (runSlice(context, this.#reading).done) this.#reading = null;
+    else context.setTimer('readAhead', context.nowUs(), { type: 'readAhead' });
+  }
+
   #beginRound(vms: readonly string[]): void {
     const defined = new Set(['', ...vms]);
     for (const table of [this.#settled, this.#problems]) {
       for (const vm of table.keys()) if (!defined.has(vm)) table.delete(vm);
     }
-    const isDue = (vm: string): boolean => this.#settled.get(vm) !== this.#foreignState(vm);
-    this.#round = vms.filter((vm) => !this.#open.has(vm) && isDue(vm));
+    const foreign = new Set<string>();
+    const due = vms.filter((vm) => {
+      const state = this.#foreignState(vm);
+      if (this.#open.has(vm) || this.#settled.get(vm) === state) return false;
+      if (state !== null) foreign.add(vm);
+      return true;
+    });
+    const waiting = this.#backlog.filter((vm) => foreign.has(vm));
+    this.#backlog = [...new Set([...waiting, ...foreign])];
+    const taken = new Set(this.#backlog.splice(0, FOREIGN_PER_ROUND_MAX));
+    this.#round = due.filter((vm) => !foreign.has(vm) || taken.has(vm));
   }
 
   /** Null while this host has a part in the domain. */

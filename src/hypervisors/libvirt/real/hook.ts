@@ -102,7 +102,8 @@ export class RealHook implements DomainHook, HookState {
     if (before === '') fs.rmSync(reloaded, { force: true });
     if (before !== program) {
       this.#write(program);
-      for (const released of uuidsIn(before).filter((uuid) => !uuids.includes(uuid)))
+      const kept = new Set(uuids);
+      for (const released of uuidsIn(before).filter((uuid) => !kept.has(uuid)))
         fs.rmSync(join(this.#pipes, SHARED_PLACES, released), { force: true });
     }
     // After the hook, which must guard its domains even if the data directory is full.

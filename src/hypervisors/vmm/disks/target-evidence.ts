@@ -24,7 +24,9 @@ export function* examineTargets(
   description: GuestDescription,
   keepsPaths: boolean,
 ): Steps<Examined> {
-  const { sourceEpoch = Number.POSITIVE_INFINITY, ofOtherVms = [] } = description.logged ?? {};
+  const { logged } = description;
+  const sourceEpoch = logged?.sourceEpoch ?? Number.POSITIVE_INFINITY;
+  let ofOtherVms: readonly UsedVolume[] | undefined;
   const sources = sourceVolumesIn(description);
   const wanted = copied.flatMap(filesToLookFor);
   const likenesses = yield* call<ImageFingerprints>((done) => files.sample(wanted, done));
@@ -34,6 +36,7 @@ export function* examineTargets(
     const file = targetFile(incoming, { files, records, vm: description.name, keepsPaths });
     const found = incoming.hasMedium ? null : yield* findVolume(volumes, file);
     if (found === null) continue;
+    ofOtherVms ??= logged === undefined ? [] : yield* logged.ofOtherVms();
     // A return to a file that dwcp has a record of should not wait for samples.
     const isInDoubt =
       found.identity.isDevice || disk.mayOverwrite || records.about([file]).length === 0;

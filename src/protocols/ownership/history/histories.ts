@@ -3,7 +3,7 @@
  * such as where its current disks are. They must survive the VM's stop and the loss of any host's
  * local records. The table is kept only after the cluster has upgraded to data format 3.
  */
-import type { ByteReader, ByteWriter } from '../bytes.ts';
+import { type ByteReader, ByteWriter } from '../bytes.ts';
 import type { OwnershipRefusal, VmOwnership } from '../types.ts';
 import { readHistory, writeHistory } from './codec.ts';
 import { imagesAfter, isReported } from './images.ts';
@@ -159,7 +159,7 @@ export class VmHistories {
 
   write(writer: ByteWriter): void {
     writer.number(this.#lastRevision);
-    writer.list([...this.#byVm], ([vm, history]) => writeHistory(writer.name(vm), history));
+    writer.list([...this.#byVm], ([vm, history]) => writer.share(encodedOf(vm, history)));
   }
 
   /**
@@ -169,8 +169,9 @@ export class VmHistories {
   read(reader: ByteReader): void {
     const isAbsent = reader.isWhole;
     this.#lastRevision = isAbsent ? 0 : reader.number();
-    this.#byVm = new Map(isAbsent ? [] : reader.list(() => [reader.name(), readHistory(reader)]));
-    this.#imagesSize = sizeOf([...this.#byVm.values()].flatMap(({ images }) => images));
+    this.#byVm = new Map(isAbsent ? [] : reader.list(() => readEntry(reader)));
+    this.#imagesSize = 0;
+    for (const { images } of this.#byVm.values()) this.#imagesSize += sizeOf(images);
   }
 
   #change(vm: string, change: Partial<VmHistory>): void {
@@ -179,8 +180,30 @@ export class VmHistories {
   }
 }
 
+/** A history never changes and belongs to one VM, so it is encoded once for all snapshots. */
+const encoded = new WeakMap<VmHistory, Uint8Array>();
+
+function encodedOf(vm: string, history: VmHistory): Uint8Array {
+  const known = encoded.get(history);
+  if (known !== undefined) return known;
+  const writer = new ByteWriter().name(vm);
+  writeHistory(writer, history);
+  const bytes = writer.finish();
+  encoded.set(history, bytes);
+  return bytes;
+}
+
+function readEntry(reader: ByteReader): readonly [string, VmHistory] {
+  const [entry, bytes] = reader.withBytes(() => [reader.name(), readHistory(reader)] as const);
+  encoded.set(entry[1], bytes);
+  return entry;
+}
+
 function sizeOf(images: readonly CurrentImage[]): number {
-  return images
-    .flatMap(({ drive, file, format, formerFiles }) => [drive ?? '', file, format, ...formerFiles])
-    .reduce((sum, { length }) => sum + NAME_OVERHEAD + length, 0);
+  let size = 0;
+  for (const { drive, file, format, formerFiles } of images) {
+    size += 3 * NAME_OVERHEAD + (drive?.length ?? 0) + file.length + format.length;
+    for (const { length } of formerFiles) size += NAME_OVERHEAD + length;
+  }
+  return size;
 }

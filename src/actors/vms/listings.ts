@@ -1,0 +1,77 @@
+/** Reads many definitions of this host's copy of the log, in slices, because there may be thousands. */
+import type { Clock } from '../../ports/clock.ts';
+import type { DefinedDomain, DomainSummary } from '../../ports/domains.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
+import type { DefinedVm } from '../../ports/vms.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
+import { inSlices, mapEach, type Work } from '../../util/slices.ts';
+import { runPlainSteps } from '../../util/steps.ts';
+import type { Shelf } from '../consensus/shelf.ts';
+import { definedDisks } from '../definitions/defined-disks.ts';
+import { type Definition, factsOf } from '../definitions/definition.ts';
+import type { HostDomains } from './domains/domains.ts';
+
+interface ListingParts {
+  readonly clock: Clock;
+  readonly ownership: Ownership;
+}
+
+export class VmListings {
+  readonly #parts: ListingParts;
+  readonly #definitions: Shelf<Definition>;
+  readonly #domains: HostDomains;
+
+  constructor(parts: ListingParts, definitions: Shelf<Definition>, domains: HostDomains) {
+    this.#parts = parts;
+    this.#definitions = definitions;
+    this.#domains = domains;
+  }
+
+  /** The definitions that are no libvirt domains. */
+  vms(done: Completion<readonly DefinedVm[]>): void {
+    this.#run(this.#vms(), done);
+  }
+
+  domains(done: Completion<readonly DefinedDomain[]>): void {
+    this.#run(this.#domains.list(), done);
+  }
+
+  domainSummaries(done: Completion<readonly DomainSummary[]>): void {
+    this.#run(this.#domains.summaries(), done);
+  }
+
+  /**
+   * Catches up with the log for a procedure. That compares its VM with all running ones in one
+   * step, so their definitions are parsed here.
+   */
+  catchUp(done: Completion<void>): void {
+    this.#definitions.catchUp((caughtUp) => {
+      if (!caughtUp.ok) return done(caughtUp);
+      const parsing = mapEach(this.#parts.ownership.list(), ({ vm }) => {
+        const definition = this.#definitions.get(vm);
+        return definition && definedDisks(definition.spec);
+      });
+      this.#run(parsing, (parsed) => done(parsed.ok ? succeeded(undefined) : parsed));
+    });
+  }
+
+  *#vms(): Work<readonly DefinedVm[]> {
+    yield* this.#definitions.parseAll();
+    const listed = yield* mapEach(this.#definitions.all(), ([vm, definition]) => {
+      const { spec, autostart, unconfirmed } = definition;
+      if (spec.kind === 'libvirt') return null;
+      const owner = this.#parts.ownership.get(vm)?.owner ?? null;
+      const { memoryBytes } = factsOf(vm, spec);
+      const flags = {
+        ...(autostart && { autostart }),
+        ...(unconfirmed && { isUnconfirmed: true }),
+      };
+      return { vm, spec, owner, memoryBytes, ...flags };
+    });
+    return listed.filter((each) => each !== null);
+  }
+
+  #run<T>(work: Work<T>, done: Completion<T>): void {
+    runPlainSteps(inSlices(this.#parts.clock, work), done);
+  }
+}

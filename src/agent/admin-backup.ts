@@ -1,0 +1,115 @@
+/**
+ * Carries a backup file between the command and the agent in parts. As one message, a large file
+ * would hold up the agent's event loop. Older releases know only that way, in `admin-recovery.ts`.
+ */
+import { Readable, type Writable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import { StringDecoder } from 'node:string_decoder';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type {
+  Client,
+  ServerReadableStream,
+  ServerWritableStream,
+  sendUnaryData,
+  UntypedServiceImplementation,
+} from '@grpc/grpc-js';
+import type { dwcp } from '#wire';
+import type { Backup, ClusterRecovery, RestoreReport } from '../ports/recovery.ts';
+import { DwcpError } from '../util/errors.ts';
+import { toGrpcFailure } from './admin-error.ts';
+import { adminMethods } from './admin-methods.ts';
+
+type Part = dwcp.IAdminBackupPart;
+type BackupCall = ServerWritableStream<object, Part>;
+type RestoreCall = ServerReadableStream<Part, object>;
+
+const PART_BYTES = 256 << 10;
+/** The quota of definitions, with room for their indentation. */
+const FILE_BYTES_MAX = 384 * 2 ** 20;
+
+/** `authorize` throws unless the caller is an operator. */
+export function backupHandlers(
+  recovery: () => ClusterRecovery,
+  authorize: (call: BackupCall | RestoreCall) => void,
+): UntypedServiceImplementation {
+  const backUp = async (call: BackupCall): Promise<void> => {
+    authorize(call);
+    const { parts, ...summary } = await recovery().backupInParts();
+    Readable.from(messagesOf(parts, JSON.stringify(summary))).pipe(call as Writable);
+  };
+  const restore = async (call: RestoreCall): Promise<object> => {
+    authorize(call);
+    return { json: JSON.stringify(await recovery().restore(await receive(call))) };
+  };
+  return {
+    backup: (call: BackupCall) =>
+      backUp(call).catch((error: unknown) => call.emit('error', toGrpcFailure(error))),
+    restore: (call: RestoreCall, reply: sendUnaryData<object>) =>
+      restore(call).then(
+        (value) => reply(null, value),
+        (error: unknown) => reply(toGrpcFailure(error)),
+      ),
+  };
+}
+
+async function* messagesOf(parts: readonly string[], summaryJson: string): AsyncGenerator<Part> {
+  let text = '';
+  for (const part of parts) {
+    text += part;
+    if (text.length < PART_BYTES) continue;
+    yield { data: Buffer.from(text) };
+    text = '';
+    await nextTurn();
+  }
+  yield { data: Buffer.from(text), summaryJson };
+}
+
+async function receive(call: RestoreCall): Promise<readonly string[]> {
+  const decoder = new StringDecoder();
+  const parts: string[] = [];
+  let sizeBytes = 0;
+  for await (const { data } of call.iterator({ destroyOnReturn: false })) {
+    sizeBytes += data.length;
+    if (sizeBytes > FILE_BYTES_MAX) throw tooLarge();
+    if (data.length > 0) parts.push(decoder.write(data));
+  }
+  return [...parts, decoder.end()];
+}
+
+function tooLarge(): DwcpError {
+  const what = `cannot restore the backup: it is larger than ${FILE_BYTES_MAX / 2 ** 20} MiB`;
+  return new DwcpError('ERR_DWCP_LIMIT', what, {
+    hint: 'Nothing was changed. Use a file as "dwcp backup" wrote it.',
+  });
+}
+
+/** The command's side. It rejects with gRPC's error, and so does `uploadBackup`. */
+export async function downloadBackup(client: Client, deadline: number): Promise<Backup> {
+  const { path, requestSerialize: write, responseDeserialize: read } = adminMethods.backup;
+  const parts: Uint8Array[] = [];
+  let summary = '';
+  for await (const part of client.makeServerStreamRequest(path, write, read, {}, { deadline })) {
+    if (part.data.length > 0) parts.push(part.data);
+    summary = part.summaryJson;
+  }
+  return { text: Buffer.concat(parts).toString(), ...JSON.parse(summary) };
+}
+
+export function uploadBackup(
+  client: Client,
+  text: string,
+  deadline: number,
+): Promise<RestoreReport> {
+  const { path, requestSerialize: write, responseDeserialize: read } = adminMethods.restore;
+  const bytes = Buffer.from(text);
+  const parts = Array.from({ length: Math.ceil(bytes.length / PART_BYTES) }, (_, at) => ({
+    data: bytes.subarray(at * PART_BYTES, (at + 1) * PART_BYTES),
+  }));
+  return new Promise((resolve, reject) => {
+    const call = client.makeClientStreamRequest(path, write, read, { deadline }, (error, reply) =>
+      reply && error === null ? resolve(JSON.parse(reply.json)) : reject(error),
+    );
+    // The answer says why an upload ended early.
+    pipeline(Readable.from(parts), call as Writable).catch(() => {});
+  });
+}

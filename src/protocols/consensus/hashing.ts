@@ -1,0 +1,40 @@
+/**
+ * Hashes snapshots and backups without holding up heartbeats. `done` is called at once for small
+ * data, and later for large data.
+ */
+import type { SnapshotDigest } from './application.ts';
+import { joined } from './sessions/table.ts';
+
+export interface Hashed {
+  readonly data: Uint8Array;
+  readonly digest: string;
+}
+
+const AT_ONCE_BYTES_MAX = 2 ** 20;
+
+export function hashParts(
+  digest: SnapshotDigest,
+  parts: readonly Uint8Array[],
+  done: (digest: string) => void,
+): void {
+  if (digest.inSlices && sizeOf(parts) > AT_ONCE_BYTES_MAX) digest.inSlices(parts, null, done);
+  else done(digest(parts.length === 1 && parts[0] ? parts[0] : joined(parts)));
+}
+
+export function joinAndHash(
+  digest: SnapshotDigest,
+  parts: readonly Uint8Array[],
+  done: (hashed: Hashed) => void,
+): void {
+  const sizeBytes = sizeOf(parts);
+  if (digest.inSlices && sizeBytes > AT_ONCE_BYTES_MAX) {
+    const data = new Uint8Array(sizeBytes);
+    return digest.inSlices(parts, data, (sum) => done({ data, digest: sum }));
+  }
+  const data = joined(parts);
+  done({ data, digest: digest(data) });
+}
+
+function sizeOf(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0);
+}

@@ -1,0 +1,36 @@
+/**
+ * How much the documents in the log may take together. They are limited because every host holds
+ * them in memory, and every snapshot contains them all.
+ *
+ * The log enforces one limit. A host proposes a change only up to the share of its purpose, so that
+ * a cluster which takes no more VMs still has room to keep its VMs running.
+ */
+import type { EngineName } from './types.ts';
+
+const MIB = 2 ** 20;
+
+/** The log's limit before data format 4, in characters. */
+export const FORMAT_3_CHARS_MAX: number = 8 * MIB;
+/** The log's limit from data format 4 on. */
+export const DOCUMENT_BYTES_MAX: number = 96 * MIB;
+
+/**
+ * `operator` is a definition or a rule. `upkeep` is what hosts record about existing VMs, as after
+ * a migration or a failover, and the steps of a roll-out.
+ */
+export type Purpose = 'operator' | 'upkeep' | 'restore' | 'drain';
+
+const SHARES: Readonly<Record<Purpose, number>> = {
+  operator: 64 * MIB,
+  upkeep: 80 * MIB,
+  // Above all that a backup can hold, because a restore adds a mark to each definition.
+  restore: 88 * MIB,
+  drain: DOCUMENT_BYTES_MAX,
+};
+/** PBFT hashes and stores the whole state at each checkpoint. */
+const PBFT_OPERATOR_BYTES = 8 * MIB;
+
+/** The size of all documents up to which a host proposes a change that adds to it. */
+export function quotaBytes(purpose: Purpose, engine: EngineName): number {
+  return purpose === 'operator' && engine === 'pbft' ? PBFT_OPERATOR_BYTES : SHARES[purpose];
+}

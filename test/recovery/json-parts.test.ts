@@ -1,0 +1,45 @@
+/** JSON in parts is exactly what `JSON` reads and writes, because older releases check the same sum. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import fc from 'fast-check';
+import { jsonParts, parseParts } from '../../src/actors/recovery/json-parts.ts';
+import { readJson } from '../../src/util/input/json.ts';
+import { runSlice } from '../../src/util/slices.ts';
+
+const awkward = fc.string({ unit: fc.constantFrom(...'"\\[]{},:\nü1'), maxLength: 4 });
+const { value } = fc.letrec((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 5 },
+    fc.oneof(awkward, fc.integer(), fc.constant(null)),
+    fc.array(tie('value'), { maxLength: 3 }),
+    fc.dictionary(awkward, fc.oneof(tie('value'), fc.constant(undefined)), { maxKeys: 3 }),
+  ),
+}));
+const OPTIONS = { seed: 1, numRuns: 1_000 };
+
+it('writes what JSON.stringify writes', () => {
+  const property = fc.property(
+    value,
+    fc.nat(3),
+    fc.constantFrom('', '  '),
+    (each, levels, indent) =>
+      assert.equal(
+        [...jsonParts(each, levels, indent)].join(''),
+        JSON.stringify(each, null, indent),
+      ),
+  );
+  fc.assert(property, OPTIONS);
+});
+
+it('reads what JSON.parse reads, however the text is split or damaged', () => {
+  const damage = fc.option(fc.tuple(fc.nat(), awkward), { freq: 2 });
+  const property = fc.property(value, fc.nat(3), fc.nat(6), damage, (each, levels, size, hurt) => {
+    const sound = JSON.stringify(each);
+    const at = (hurt?.[0] ?? 0) % sound.length;
+    const text = hurt === null ? sound : sound.slice(0, at) + hurt[1] + sound.slice(at + 1);
+    const parts = text.match(RegExp(`.{1,${size + 1}}`, 'gs')) ?? [];
+    const read = runSlice({ nowUs: () => 0 }, parseParts(parts, levels)).value;
+    assert.equal(JSON.stringify(read), JSON.stringify(readJson(text)));
+  });
+  fc.assert(property, OPTIONS);
+});
