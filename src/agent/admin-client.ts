@@ -3,7 +3,7 @@
  * `DwcpError`.
  */
 
-import { Client, type ServiceError } from '@grpc/grpc-js';
+import { Client, type ServiceError, status } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
 import type {
   ClaimReceipt,
@@ -34,6 +34,7 @@ import type { HostPort } from '../ports/transport.ts';
 import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { formatAddress } from '../util/input/address.ts';
+import { downloadBackup, uploadBackup } from './admin-backup.ts';
 import { fromGrpcError } from './admin-error.ts';
 import { membersFromWire } from './admin-group.ts';
 import { type AdminMethod, adminMethods, type MessageClass } from './admin-methods.ts';
@@ -62,9 +63,11 @@ const ANSWER_WITHIN_MS = 30_000;
 const PROBE_EVERY_MS = 10_000;
 /** The agent follows a slow process itself. The rest covers other steps, such as a trial of QEMU. */
 const PROCESS_WITHIN_MS = PROGRESS_MS_MAX + 120_000;
+/** A restore or a confirmation may write thousands of definitions. The agent bounds each write. */
+const ALL_VMS_WITHIN_MS = 600_000;
 /**
- * The size limit of a reply. gRPC's default of 4 MiB is too small: VM definitions alone may take 8
- * MiB, and lists grow with the cluster.
+ * The size limit of a reply. gRPC's default of 4 MiB is too small, because lists grow with the
+ * cluster.
  */
 const ANSWER_BYTES_MAX = 256 * 2 ** 20;
 
@@ -262,8 +265,20 @@ export class AdminClient {
   }
 
   async recovery<O extends RecoveryOrder>(order: O): Promise<RecoveryAnswer<O['type']>> {
-    const { json } = await this.#call(adminMethods.recovery, { json: JSON.stringify(order) });
-    return JSON.parse(json);
+    const withinMs = ['restore', 'confirm'].includes(order.type)
+      ? ALL_VMS_WITHIN_MS
+      : ANSWER_WITHIN_MS;
+    const deadline = Date.now() + withinMs;
+    try {
+      if (order.type === 'backup') return (await downloadBackup(this.#client, deadline)) as never;
+      if (order.type === 'restore')
+        return (await uploadBackup(this.#client, order.text, deadline)) as never;
+    } catch (error) {
+      const isOlderAgent = (error as ServiceError).code === status.UNIMPLEMENTED;
+      if (!isOlderAgent) throw fromGrpcError(error as ServiceError, this.#address);
+    }
+    const request = { json: JSON.stringify(order) };
+    return JSON.parse((await this.#call(adminMethods.recovery, request, withinMs)).json);
   }
 
   async plans(): Promise<readonly Plan[]> {

@@ -4,11 +4,12 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
-import { type DefinedVm, NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
+import { NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../protocols/vms/boot.ts';
 import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
@@ -29,7 +30,7 @@ import { call, runPlainSteps, type Steps } from '../../util/steps.ts';
 import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
 import { notTaken } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
-import { DEFINITIONS, type Definition, factsOf } from '../definitions/definition.ts';
+import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
@@ -40,6 +41,7 @@ import { domainWatch } from './domains/watch.ts';
 import type { FencingNews, FencingParts } from './fencing.ts';
 import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
+import { VmListings } from './listings.ts';
 import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
 import { mayBeSlow, readProof, readRequest } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
@@ -53,6 +55,7 @@ export interface VmsParts
   readonly fencing: StartNodeOptions['fencing'];
   readonly shutdown: StartNodeOptions['shutdown'];
   readonly placement: SpawnedPlacement;
+  readonly clock: Clock;
 }
 
 const PREFIX = 'vms';
@@ -61,6 +64,7 @@ const DONE: VmInput = { type: 'done' };
 export class SpawnedVms {
   readonly known: HostKnowledge;
   readonly domains: HostDomains;
+  readonly listings: VmListings;
   readonly shutdown: ActorRef<ShutdownNews>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
   serveAdmin: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
@@ -89,6 +93,7 @@ export class SpawnedVms {
         tell(parts.node, { type: 'release', guestName, done }, done),
     });
     this.known = hostKnowledge(parts, this.#definitions, this.domains.known);
+    this.listings = new VmListings(parts, this.#definitions, this.domains);
     this.#procedures = host.spawn(
       procedureActor({
         perform: (vm, action, done) => this.#perform(vm, action, done),
@@ -133,20 +138,6 @@ export class SpawnedVms {
     return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }
 
-  /** The definitions in this host's copy of the log. */
-  list(): readonly DefinedVm[] {
-    return [...this.#definitions.all()].flatMap(([vm, { spec, autostart, unconfirmed }]) => {
-      if (spec.kind === 'libvirt') return [];
-      const owner = this.#parts.ownership.get(vm)?.owner ?? null;
-      const { memoryBytes } = factsOf(vm, spec);
-      const flags = {
-        ...(autostart && { autostart }),
-        ...(unconfirmed && { isUnconfirmed: true }),
-      };
-      return { vm, spec, owner, memoryBytes, ...flags };
-    });
-  }
-
   /** Failovers and restarts take turns, but none waits for a VM that is slow to start. */
   #passOver(vm: string): void {
     this.#fencing.tell({ type: 'slow', vm });
@@ -174,7 +165,7 @@ export class SpawnedVms {
     const done = answering(answer, () => DONE);
     switch (action.type) {
       case 'catchUp':
-        return this.#definitions.catchUp(done);
+        return this.listings.catchUp(done);
       case 'survey': {
         const surveyed = answering<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
         return tell(placement.actor, { type: 'survey', done: surveyed }, answer);
