@@ -39,7 +39,7 @@ export function availableBytes(root: string): number {
 /** The host's memory without the pools of huge pages. */
 export function smallPagesTotalBytes(root: string): number {
   const meminfo = join(root, 'proc/meminfo');
-  return fieldsBytes(meminfo, ['MemTotal']) - fieldsBytes(meminfo, ['Hugetlb']);
+  return fieldBytes(meminfo, /^MemTotal:\s+(\d+)/m) - fieldBytes(meminfo, /^Hugetlb:\s+(\d+)/m);
 }
 
 export function hugePages(root: string): readonly HugePages[] {
