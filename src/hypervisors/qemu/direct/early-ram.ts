@@ -17,14 +17,18 @@ const WRITES_RAM = /\bloader\b/;
 /** Set once a QEMU has touched its RAM against expectation. */
 let wasSurprised = false;
 
-/** Whether new RAM still holds only zeros once this QEMU has started. */
-export function leavesZeros({ vm, args }: DestinationTerms): boolean {
+function leavesZeros({ vm, args }: DestinationTerms): boolean {
   const isPc = vm?.machine.startsWith('pc-') === true;
   return isPc && !wasSurprised && !args.some((arg) => WRITES_RAM.test(arg));
 }
 
+/** Whether this QEMU allocates new RAM as it starts, and writes nothing else to it. */
+export function onlyAllocates(terms: DestinationTerms): boolean {
+  return leavesZeros(terms) && terms.args.some((arg) => ALLOCATES_RAM.test(arg));
+}
+
 export function mayFillEarly(terms: DestinationTerms, files: readonly RamPath[]): boolean {
-  const isLeftAlone = leavesZeros(terms) && !terms.args.some((arg) => ALLOCATES_RAM.test(arg));
+  const isLeftAlone = leavesZeros(terms) && !onlyAllocates(terms);
   // Whether this host has the VM's user shows only at the start, and must be known before any page.
   const isAdmitted = terms.confinement.account === null;
   return terms.awaitsStart && isAdmitted && isLeftAlone && sizeOfAll(files) >= EARLY_BYTES_MIN;

@@ -28,7 +28,7 @@ import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { removeRunDirectory } from '../../vmm/run-directory.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
-import { checkLeftAlone, leavesZeros, mayFillEarly } from '../direct/early-ram.ts';
+import { checkLeftAlone, mayFillEarly, onlyAllocates } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { keptFiles } from '../disks/kept-files.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
@@ -140,7 +140,7 @@ export class RealSlot implements DestinationSlot {
     return {
       ...destinationRam(this.#current?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
-      isUnwritten: isNew && leavesZeros(this.#parts.terms),
+      isUnwritten: isNew && onlyAllocates(this.#parts.terms),
     };
   }
 
