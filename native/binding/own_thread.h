@@ -5,6 +5,7 @@
 #include <pthread.h>
 
 #include <functional>
+#include <new>
 #include <optional>
 #include <system_error>
 #include <thread>
@@ -38,6 +39,8 @@ inline void RunOnOwnThread(const char* name, const Napi::Value& done, std::funct
       job->work();
     } catch (const std::system_error& error) {
       job->error = error;
+    } catch (const std::bad_alloc&) {
+      job->error.emplace(std::make_error_code(std::errc::not_enough_memory), name);
     }
     job->work = nullptr;
     const napi_status status = caller.BlockingCall([job](Napi::Env env, Napi::Function done) {
