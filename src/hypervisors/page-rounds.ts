@@ -24,6 +24,8 @@ import { FirstRound } from './first-round.ts';
 const PAGE_BYTES = 4096;
 /** One slice waits behind the one that is being sent, so that the link never idles. */
 const SLICES_QUEUED = 2;
+/** A scan this long matters to the downtime, so a single measurement of it is not trusted. */
+const LONG_SCAN_US = 20_000;
 
 export interface WrittenMemory {
   readonly guestName: string;
@@ -261,16 +263,27 @@ export class PageRounds {
       this.#round = null;
       return done(succeeded(report));
     }
-    this.#scan('running', (scanned) => {
+    this.#scanAfter(scanUs, (scanned) => {
       if (!scanned.ok) return this.#failRound(round, scanned.error);
       if (this.#round !== round) return;
       this.#round = null;
       const remainingBytes = this.#dirty.size() * PAGE_BYTES;
       const trackedUs = Math.max(1, slices?.trackedUs ?? roundUs);
       this.#dirtyBytesPerSec = Math.round((remainingBytes / trackedUs) * 1e6);
-      // The faster scan had fewer pages to protect again, and the last one protects none.
-      const fasterUs = Math.min(scanned.value.elapsedUs, scanUs ?? Infinity);
-      done(succeeded({ ...report, remainingBytes, scanUs: fasterUs }));
+      done(succeeded({ ...report, remainingBytes, scanUs: scanned.value }));
+    });
+  }
+
+  /**
+   * Scans after a round, and completes with the shorter time of two scans. That one had fewer pages
+   * to protect again, and the last scan protects none.
+   */
+  #scanAfter(earlierUs: number | null, done: Completion<number>): void {
+    this.#scan('running', (scanned) => {
+      if (!scanned.ok) return done(scanned);
+      const { elapsedUs } = scanned.value;
+      if (earlierUs === null && elapsedUs > LONG_SCAN_US) return this.#scanAfter(elapsedUs, done);
+      done(succeeded(Math.min(elapsedUs, earlierUs ?? elapsedUs)));
     });
   }
 

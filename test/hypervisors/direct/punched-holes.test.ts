@@ -138,13 +138,18 @@ for (const hasOwnTables of [false, true]) {
     assert.equal(allocatedPages(), 5);
   });
 
-  test(`a write after the scan of a paused VM is still found, ${under}`, async (t) => {
-    const { holder, scan } = await start(t, hasOwnTables);
+  test(`a change after the scan of a paused VM is still found, ${under}`, async (t) => {
+    const { holder, scan, punch, send } = await start(t, hasOwnTables);
     await scan();
     await holder.do('write', 5, 1);
     assert.deepEqual(await scan('paused'), [5]);
     await holder.do('write', 5, 2);
     assert.deepEqual(await scan(), [5, 6]);
+    punch(6, 1);
+    send(6, 1);
+    assert.deepEqual(await scan('paused'), [6]);
+    punch(6, 1);
+    assert.deepEqual(await scan(), [6]);
   });
 
   const title = `a copy of the reported pages ends equal after random steps, ${under}`;

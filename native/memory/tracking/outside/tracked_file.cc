@@ -121,10 +121,12 @@ void TrackedFile::ScanTracked(uint64_t first, uint64_t end, bool is_paused, Page
   }
   written_.ScanMissingTables(first, end, protect_and_add);
   if (!punched_) return;
-  punched_->Scan(first, end, add);
-  if (is_paused) return;
-  changed->ForEachRun(first, end,
-                      [&](uint64_t from, uint64_t count) { punched_->Watch(from, count); });
+  const Found watch = [&](uint64_t from, uint64_t count) { punched_->Watch(from, count); };
+  PageSet punched(page_count());
+  punched_->Scan(first, end, [&](uint64_t from, uint64_t count) { punched.AddRange(from, count); });
+  changed->Union(punched);
+  // A written page that stays unprotected is reported again in any case.
+  (is_paused ? punched : *changed).ForEachRun(first, end, watch);
 }
 
 void TrackedFile::Protect(uint64_t first, uint64_t count) const {
