@@ -37,8 +37,8 @@ type Phase = 'new' | 'checking' | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = { new: ['checking'], checking: ['ended'], ended: [] };
 
-/** Each check starts a QEMU, and a host runs at most 16 for everybody. */
-export const CHECKS_AT_ONCE = 8;
+/** Each check starts a QEMU. More at once starve the agent of a small host, which costs an election. */
+export const CHECKS_AT_ONCE = 3;
 
 export class PlanChecks {
   readonly #phases = new Phases<Phase>('the checks of a plan', TRANSITIONS, 'new');
