@@ -59,14 +59,14 @@ async function startVms({ a, cluster }: Hosts, count: number): Promise<void> {
   }
 }
 
-/** The processor time of the first host's agent. It first gets one period to come to rest. */
+/** The processor time of the first host's agent. It first gets two periods to come to rest. */
 async function idle(
   { cluster }: Hosts,
   periodMs: number,
   what: string,
   percentMax: number,
 ): Promise<BenchResult> {
-  await delay(periodMs);
+  await delay(2 * periodMs);
   const percents: number[] = [];
   while (percents.length < IDLE_SAMPLES) {
     const [beforeS, startedAt] = [cpuSecondsOf(cluster.pid('a')), performance.now()];

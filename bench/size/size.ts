@@ -20,7 +20,7 @@ const FULL = {
   smallDiskBytes: 10 * GIB,
   domains: [500, 5_000],
   vms: [10, 100],
-  idleMs: 10_000,
+  idleMs: 12_000,
 };
 const QUICK: typeof FULL = {
   sparseRam: { sizeBytes: 640 * MIB, usedBytes: 40 * MIB },
