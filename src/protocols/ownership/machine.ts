@@ -31,6 +31,7 @@ import { type WantedCommand, WantedStates } from './wanted.ts';
 
 /** These limits affect the result of commands, so they must be the same on every replica. */
 export interface OwnershipLimits {
+  /** The VMs that have an owner. Twice as many from data format 4 on. */
   readonly vms: number;
   readonly hosts: number;
 }
@@ -289,7 +290,8 @@ export class OwnershipMachine implements Application {
     if (unproven !== null) return { ok: false, code: unproven, vm: before?.state ?? null };
     this.testimonies.forget(({ vm }) => vm === command.vm);
     const isNew = before === null && next !== null;
-    if (isNew && this.#vms.size >= this.#limits.vms) return { ok: false, code: 'full', vm: null };
+    const vmsMax = this.#limits.vms * (this.upgrade.isLatest ? 2 : 1);
+    if (isNew && this.#vms.size >= vmsMax) return { ok: false, code: 'full', vm: null };
     if (next === null) {
       this.#vms.delete(command.vm);
       this.#epochGone = Math.max(this.#epochGone, before?.state.epoch ?? 0);

@@ -66,3 +66,17 @@ test('neither writing nor loading a snapshot copies a document', () => {
   machine.restore(snapshot);
   assert.equal(machine.documents.byKey.get('k')?.encoded.buffer, snapshot.buffer);
 });
+
+test('4,096 VMs may have an owner until the entry that begins format 4, and 8,192 after it', () => {
+  const machine = mixed();
+  let count = 0;
+  const fill = (): number => {
+    while (machine.apply({ type: 'register', vm: `vm${count}`, host: 'a' }).ok) count += 1;
+    return count;
+  };
+  assert.equal(fill(), 4096);
+  upgradeB(machine);
+  assert.equal(fill(), 4096);
+  machine.apply(UPGRADE);
+  assert.equal(fill(), 8192);
+});
