@@ -10,6 +10,8 @@ import { ramAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
+import { undisturbed, withWarmMemory } from '../headline/warm-memory.ts';
+import { cleanedUp } from '../interruption.ts';
 import { ONE_STREAM } from '../migration/qemu-alone.ts';
 import {
   DOWNTIME_LIMIT_MS,
@@ -111,9 +113,11 @@ async function runOf(
     maxDowntimeMs: DOWNTIME_LIMIT_MS,
     witness: () => {
       const ticks = tickWitness(serialFolderOf(folder, name));
-      return {
+      let cool = (): void => {};
+      return undisturbed({
         before: async () => {
           fillRam(qemusOf(folder, name)[0] ?? 0, ram);
+          cool = await keepWarm(ram.usedBytes);
           await ticks.before();
           await hooks?.before();
         },
@@ -121,10 +125,24 @@ async function runOf(
           await hooks?.after();
           return await ticks.after();
         },
-        close: ticks.close,
-      };
+        close: () => {
+          cool();
+          ticks.close();
+        },
+      });
     },
   };
+}
+
+/** Holds warm memory for the destination, until the function that it resolves with is called. */
+function keepWarm(bytes: number): Promise<() => void> {
+  const pool = `/dev/shm/dwcp-size-${process.pid}-${runCount}`;
+  const remove = (): void => rmSync(pool, { force: true });
+  return new Promise((resolve, reject) => {
+    cleanedUp(remove, () => withWarmMemory(pool, bytes, () => new Promise<void>(resolve))).catch(
+      reject,
+    );
+  });
 }
 
 function fillRam(pid: number, ram: Extent): void {
