@@ -9,6 +9,7 @@ import { VolumeRegistry } from '../../src/actors/volumes/registry.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { VolumeHost } from '../../src/ports/volumes.ts';
+import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
@@ -32,15 +33,20 @@ function runVm(t: TestContext, isShared: boolean) {
       real.find(path, done);
     },
   };
-  const byKey = new Map<string, object>();
+  const { documents, upgrade } = new OwnershipMachine();
   const machine = {
-    documents: { byKey, draftsOf: () => [] },
+    documents,
+    upgrade,
     histories: { get: () => ({ lastOwner: 'a', revision: 1 }) },
     charter: { era: { engine: 'raft' } },
   };
-  const propose = (put: { key: string }, _: number, done: Completion<unknown>): void => {
+  const propose = (
+    put: { key: string; text: string },
+    _: number,
+    done: Completion<unknown>,
+  ): void => {
     counts.records += 1;
-    byKey.set(put.key, put);
+    documents.overwrite(put.key, put.text);
     done(succeeded({ ok: true }));
   };
   const parts = { self: 'a', applied: { machine }, ownership: { propose }, random: systemRandom() };
