@@ -7,11 +7,13 @@ import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
 import { quorumOf } from '../../protocols/consensus/quorum.ts';
 import { namesAfter } from '../../protocols/ownership/charter.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import { PBFT_SWITCH_BYTES_MAX } from '../../protocols/ownership/quota.ts';
 import type { Motion } from '../../protocols/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName, nodeId } from '../../util/input/name.ts';
 import { word } from '../../util/input/number.ts';
+import { formatBytes } from '../../util/units.ts';
 import { hasLastCopies, stillAlive, stillNeeded, unknownHost } from '../consensus/change-errors.ts';
 import { tooFewVoters } from '../pbft/status.ts';
 
@@ -99,6 +101,15 @@ export function refusalOf(
       'ERR_DWCP_LIMIT',
       `consensus "pbft" supports at most ${PBFT_HOSTS_MAX} hosts`,
       { hint: 'Remove hosts first, with: dwcp group remove HOST' },
+    );
+  }
+  const { sizeBytes } = machine.documents;
+  const isToPbft = draft.engine === 'pbft' && machine.charter.era.engine === 'raft';
+  if (isToPbft && sizeBytes > PBFT_SWITCH_BYTES_MAX) {
+    return new DwcpError(
+      'ERR_DWCP_LIMIT',
+      `this cluster's definitions and rules take ${formatBytes(sizeBytes)}, and a switch to consensus "pbft" allows at most ${formatBytes(PBFT_SWITCH_BYTES_MAX)}`,
+      { hint: 'Keep Raft, or remove definitions first, with: dwcp vm undefine VM' },
     );
   }
   const voters = namesAfter(hosts.voters(), draft);

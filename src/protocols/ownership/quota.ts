@@ -29,6 +29,8 @@ const SHARES: Readonly<Record<Purpose, number>> = {
 };
 /** PBFT hashes and stores the whole state at each checkpoint. */
 const PBFT_OPERATOR_BYTES = 8 * MIB;
+/** The most with which a cluster may switch to PBFT. It leaves room for what hosts have recorded. */
+export const PBFT_SWITCH_BYTES_MAX: number = 2 * PBFT_OPERATOR_BYTES;
 
 /** The size of all documents up to which a host proposes a change that adds to it. */
 export function quotaBytes(purpose: Purpose, engine: EngineName): number {

@@ -1,6 +1,7 @@
 /** The size of all documents is a rule of the log, so it must change at one entry on every host. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { refusalOf } from '../../../src/actors/era/motions.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 
@@ -79,4 +80,14 @@ test('4,096 VMs may have an owner until the entry that begins format 4, and 8,19
   assert.equal(fill(), 4096);
   machine.apply(UPGRADE);
   assert.equal(fill(), 8192);
+});
+
+test('a cluster with more than PBFT can carry may not switch to it', () => {
+  const machine = new OwnershipMachine({ initialVoters: ['a', 'b', 'c', 'd'] });
+  const refusal = () =>
+    refusalOf({ engine: 'pbft', adds: null, removes: null }, machine, () => true);
+  machine.documents.overwrite('first', 'x'.repeat(15 * MIB));
+  assert.equal(refusal(), null);
+  machine.documents.overwrite('second', 'x'.repeat(2 * MIB));
+  assert.match(refusal()?.message ?? '', /at most 16.0 MiB/);
 });
