@@ -41,10 +41,9 @@ export async function otherWriter(
 ): Promise<string | null> {
   const device = kernelDevice(pid) ?? (await externalDevice(qmp));
   if (device !== null) return `${device} writes to its RAM, bypassing QEMU`;
-  const others = allPids().filter((each) => each !== pid && each !== process.pid);
   const unreadable: number[] = [];
   let turnEndMs = 0;
-  for (const other of others) {
+  for (const other of otherPids(pid)) {
     if (performance.now() > turnEndMs) {
       await ownTurn();
       turnEndMs = performance.now() + TURN_MS;
@@ -54,6 +53,18 @@ export async function otherWriter(
     if (found === 'unreadable') unreadable.push(other);
   }
   return unseenWriter(pid, files, unreadable);
+}
+
+/** Lists the processes twice, because a writer may fork and exit while the search goes on. */
+function* otherPids(qemu: number): Iterable<number> {
+  const seen = new Set([qemu, process.pid]);
+  for (let pass = 0; pass < 2; pass += 1) {
+    for (const pid of allPids()) {
+      if (seen.has(pid)) continue;
+      seen.add(pid);
+      yield pid;
+    }
+  }
 }
 
 function kernelDevice(pid: number): string | null {
