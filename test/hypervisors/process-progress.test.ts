@@ -66,7 +66,7 @@ async function slowQemu(t: TestContext) {
   const program = `const kept = [];
     process.on('SIGUSR1', () => console.log(kept.push(Buffer.alloc(2 ** 23, 1))));
     setTimeout(() => {}, 60_000);
-    console.log(process.pid);`;
+    console.log(String(process.pid));`;
   const qemu = { binary: process.execPath, args: ['--eval', program, '--'], env: {} };
   const reports: SlowProcess[] = [];
   const launching = launchQemu(qemu, [], folder, '', [], (report) => reports.push(report));

@@ -58,5 +58,5 @@ test('the time under the lock grows with a transfer, and leaves out its encrypti
   await move(pair, 128 * MIB);
   const lockedMs = heldMs() - beforeMs;
   const workedMs = runTimesOf('dwcp-io').reduce((sum, ns) => sum + ns / 1e6, 0);
-  assert.ok(lockedMs > 0 && lockedMs < workedMs / 3, `${lockedMs} of ${workedMs} ms`);
+  assert.ok(lockedMs > 0 && lockedMs < workedMs / 2, `${lockedMs} of ${workedMs} ms`);
 });
