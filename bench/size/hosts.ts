@@ -1,4 +1,5 @@
 /** Two agents with default settings, and what a piece of work costs them. */
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { join } from 'node:path';
@@ -45,6 +46,8 @@ export class Hosts {
 
   /** The hosts may overcommit memory, because the VMs are far larger than this machine. */
   static async run<T>(qemu: QemuBinary, work: (hosts: Hosts) => Promise<T>): Promise<T> {
+    // The write-back of an earlier case would slow down this cluster's log.
+    execFileSync('sync');
     const metrics = new Map<string, string>();
     for (const node of NODES) metrics.set(node, `127.0.0.1:${await freePort()}`);
     const cluster = await startDemoCluster({
