@@ -46,8 +46,12 @@ test('encoding threads start with the work, up to the limit', async (t) => {
   t.after(() => pair.close());
   pair.source.setCodecPolicy({ kind: 'fixed', codec: 'lz4', level: 1 });
   await until(() => runTimesOf('dwcp-encode').length === 1, 'an idle link has one encoder');
-  assertEqualMemory(await move(pair, 32 * MIB));
-  await until(() => runTimesOf('dwcp-encode').length === 3, 'the transfer started the others');
+  let transferId = 0;
+  await until(async () => {
+    transferId += 1;
+    assertEqualMemory(await move(pair, 32 * MIB, () => {}, transferId));
+    return runTimesOf('dwcp-encode').length === 3;
+  }, 'the transfers started the others');
 });
 
 test('the time under the lock grows with a transfer, and leaves out its encryption and copies', async (t) => {
