@@ -168,6 +168,13 @@ uint64_t Region::NextData(uint64_t page) const {
   return page_count();
 }
 
+// The missing end of a file looks like a hole and is never read, so no SIGBUS would reveal it.
+bool Region::IsLost() const {
+  const auto is_short = [](const Part& part) { return IsShorter(part.fd, part.size_bytes); };
+  return (guard_ != nullptr && guard_->lost()) ||
+         std::any_of(parts_.begin(), parts_.end(), is_short);
+}
+
 // Only the file system may say that a page is a hole: a page that is not resident may be in swap.
 // `mincore` tells how far the data surely goes, where SEEK_HOLE would walk all of a full file.
 void Region::ForEachDataPage(uint64_t first, uint64_t end,

@@ -76,8 +76,8 @@ class Region {
   // The PageFile's first errno, or 0.
   int error() const { return error_; }
   // Whether a file of a joined region was truncated or ran out of space. The region then reads as
-  // zeros.
-  bool lost() const { return guard_ != nullptr && guard_->lost(); }
+  // zeros, or as holes.
+  bool IsLost() const;
   // Whether writes are tracked per huge page, so that most pages reported dirty have not changed.
   bool coarse() const { return coarse_; }
 

@@ -71,7 +71,7 @@ Napi::Value RegionWrap::Fd(const Napi::CallbackInfo& info) {
 }
 
 Napi::Value RegionWrap::IsLost(const Napi::CallbackInfo& info) {
-  return Napi::Boolean::New(info.Env(), region_ != nullptr && region_->lost());
+  return Napi::Boolean::New(info.Env(), region_ != nullptr && region_->IsLost());
 }
 
 Napi::Value RegionWrap::IsEmpty(const Napi::CallbackInfo& info) {
