@@ -57,23 +57,27 @@ export function coded<T>(work: () => T): T {
     return work();
   } catch (cause) {
     if (!(cause instanceof Error) || cause instanceof TypeError) throw cause;
-    const errno = (cause as Error & { readonly errno?: unknown }).errno;
-    throw new DwcpError('ERR_DWCP_NATIVE', cause.message, {
-      cause,
-      ...(typeof errno === 'string' ? { errno } : {}),
-    });
+    throw nativeError(cause);
   }
 }
 
-export type Answer<T> = (error: Error | null, value: T) => void;
+export type NativeError = Error & { readonly errno?: string };
+export type Answer<T> = (error: NativeError | null, value: T) => void;
 
-/** As `coded`, for native work on another thread. */
-export async function answered<T>(ask: (done: Answer<T>) => void): Promise<T> {
-  const [error, value] = await new Promise<Parameters<Answer<T>>>((resolve) =>
-    coded(() => ask((...answer) => resolve(answer))),
+/** As `coded`, for native work on another thread. `errorOf` may give that work's failure another code. */
+export async function answered<T>(
+  ask: (done: Answer<T>) => void,
+  errorOf: (cause: NativeError) => DwcpError = nativeError,
+): Promise<T> {
+  return await new Promise<T>((resolve, reject) =>
+    coded(() => ask((cause, value) => (cause === null ? resolve(value) : reject(errorOf(cause))))),
   );
-  return coded(() => {
-    if (error !== null) throw error;
-    return value;
+}
+
+function nativeError(cause: NativeError): DwcpError {
+  const { message, errno } = cause;
+  return new DwcpError('ERR_DWCP_NATIVE', message, {
+    cause,
+    ...(typeof errno === 'string' ? { errno } : {}),
   });
 }

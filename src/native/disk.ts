@@ -4,11 +4,9 @@
  */
 import type { DigestKey, Digests, PageSet, Region } from '../ports/memory.ts';
 import { DwcpError } from '../util/errors.ts';
-import { addon, coded } from './addon.ts';
+import { type Answer, addon, answered, coded } from './addon.ts';
 import { type NativeRuns, runsOf } from './digests.ts';
 import { keyBytes, type NativeRegion } from './memory.ts';
-
-type Answer<T> = (error: (Error & { readonly errno?: string }) | null, value?: T) => void;
 
 interface ImageHandle {
   landing(): NativeRegion;
@@ -104,7 +102,7 @@ export class DiskImage {
    * the end of a page of hashes. With `survey`, each page's hash is also stored there.
    */
   scan(firstPage: number, pageCount: number, survey: DiskSurvey | null = null): Promise<number> {
-    return answered((done) => this.#handle.scan(firstPage, pageCount, survey, done));
+    return onStorage((done) => this.#handle.scan(firstPage, pageCount, survey, done));
   }
 
   /**
@@ -112,21 +110,21 @@ export class DiskImage {
    * early after about 32 MiB of data. This also works after `close`.
    */
   async digests(firstPage: number, pageCount: number): Promise<Digests> {
-    return runsOf(await answered((done) => this.#handle.digests(firstPage, pageCount, done)));
+    return runsOf(await onStorage((done) => this.#handle.digests(firstPage, pageCount, done)));
   }
 
   /** Frees the memory of the digests. */
   forgetDigests(): Promise<void> {
-    return answered((done) => this.#handle.forgetDigests(done));
+    return onStorage((done) => this.#handle.forgetDigests(done));
   }
 
   flush(): Promise<void> {
-    return answered((done) => this.#handle.flush(done));
+    return onStorage((done) => this.#handle.flush(done));
   }
 
   /** Closes the image. Once the promise has settled, even by rejecting, nothing accesses it. */
   close({ flushes }: { readonly flushes: boolean }): Promise<void> {
-    return answered((done) => this.#handle.close(flushes, done));
+    return onStorage((done) => this.#handle.close(flushes, done));
   }
 }
 
@@ -190,7 +188,7 @@ export function openDiskReader(options: DiskReaderOptions): NativeDiskReader {
   const { region, socketPath, exportName, bitmap = '', survey = null, contents = null } = options;
   const reader = new addon.DiskReader(region, socketPath, exportName, bitmap, survey, contents);
   return {
-    next: (pages, bytesMax) => answered((done) => reader.next(pages, bytesMax, done)),
+    next: (pages, bytesMax) => onStorage((done) => reader.next(pages, bytesMax, done)),
     close: () => reader.close(),
   };
 }
@@ -202,7 +200,7 @@ export function createSparseRegion(pageCount: number): NativeRegion {
 
 /** Frees the memory of these pages. The set must not change meanwhile. */
 export function dropPages(region: Region, pages: PageSet): Promise<void> {
-  return answered((done) => addon.dropPages(region, pages, done));
+  return onStorage((done) => addon.dropPages(region, pages, done));
 }
 
 /** The size of a file or a device, and whether a process holds a lock there, as every QEMU does on its images. */
@@ -215,21 +213,17 @@ export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
  * job of one thread, whereas `node:fs` would return to the event loop after each.
  */
 export function readPieces(fd: number, offsets: readonly number[], bytes: number): Promise<Buffer> {
-  return answered((done) => addon.readPieces(fd, offsets, bytes, done));
+  return onStorage((done) => addon.readPieces(fd, offsets, bytes, done));
 }
 
 /** Calls fsync on files or directories. They share one commit of the file system's journal. */
 export function syncPaths(paths: readonly string[]): Promise<void> {
-  return answered((done) => addon.syncPaths(paths, done));
+  return onStorage((done) => addon.syncPaths(paths, done));
 }
 
-function answered<T>(ask: (done: Answer<T>) => void): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const done: Answer<T> = (cause, value) => {
-      if (cause === null) return resolve(value as T);
-      const { message, errno = 'EIO' } = cause;
-      reject(new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno }));
-    };
-    coded(() => ask(done));
+function onStorage<T>(ask: (done: Answer<T>) => void): Promise<T> {
+  return answered(ask, (cause) => {
+    const { message, errno = 'EIO' } = cause;
+    return new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno });
   });
 }
