@@ -30,7 +30,7 @@ export class EmbedderServices {
   start(parts: EmbedderParts): EmbedderApi {
     startupGates.set(parts.node, this.#gate);
     return {
-      actor: this.#actors.start(parts, this.#gate),
+      actor: this.#actors.start(parts),
       documents: this.#documents.start(parts),
       streams: this.#streams.start(parts),
     };

@@ -9,7 +9,7 @@ import type { Protocol } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
-import type { StartupGate } from '../startup-gate.ts';
+import { startupGates } from '../startup-gate.ts';
 import { acceptAddress, describeAddress } from './address.ts';
 import { decode, encode } from './codec.ts';
 import { type AnyActor, checkActors, checkType } from './define.ts';
@@ -34,7 +34,7 @@ export class EmbedderActors {
     this.protocols = [{ prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn }];
   }
 
-  start({ node, calls, onException }: EmbedderParts, gate: StartupGate): DwcpNode['actor'] {
+  start({ node, calls, onException }: EmbedderParts): DwcpNode['actor'] {
     const exchange = this.#exchange;
     assert(exchange !== null, "the embedder's protocols have been spawned");
     for (const definition of this.#definitions) {
@@ -48,9 +48,9 @@ export class EmbedderActors {
     }
     if (this.#definitions.length > 0) {
       // Jobs run in order, so this one follows every `initialState`.
-      const release = gate.hold();
+      const release = startupGates.get(node)?.hold();
       const runOnce = (): boolean => {
-        release();
+        release?.();
         return false;
       };
       exchange.scheduler.schedule({ runOnce });
