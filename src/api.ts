@@ -3,6 +3,7 @@
 import type { Observable } from 'rxjs';
 import type { ActorAddress, ActorHandle, ActorType } from './api/actors.ts';
 import type { Documents, DocumentsOptions } from './api/documents.ts';
+import type { EachVmOptions } from './api/each-vm.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -33,6 +34,7 @@ import type { CallOptions } from './util/open-calls.ts';
 
 export type * from './api/actors.ts';
 export type * from './api/documents.ts';
+export type * from './api/each-vm.ts';
 export * from './api/node-options.ts';
 export type * from './api/status.ts';
 export type * from './api/streams.ts';
@@ -174,6 +176,11 @@ export interface DwcpNode extends AsyncDisposable {
     type: ActorType<Message, Reply>,
     host?: ActorAddress,
   ): ActorHandle<Message, Reply>;
+  /**
+   * Runs the embedder's code for each VM that comes to this host, or is here already. Returns a
+   * function that ends the registration.
+   */
+  eachVm(options: EachVmOptions): () => void;
   /** A collection of the embedder's documents in the replicated log. */
   documents<T>(collection: string, options: DocumentsOptions<T>): Documents<T>;
   /** Byte streams of any length between hosts. */

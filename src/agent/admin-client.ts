@@ -123,7 +123,7 @@ export class AdminClient {
   async claim(guest: string, terms: ClaimTerms = {}): Promise<ClaimReceipt> {
     const { from = '', discardCopy = false, resumeCopy = false } = terms;
     const request = { guest, from, discardCopy, resumeCopy };
-    const { epoch, resumed, isCopyUndecided } = await this.#call(adminMethods.claim, request);
+    const { epoch, resumed, isCopyUndecided } = await this.#callSlow(adminMethods.claim, request);
     return isCopyUndecided ? { guest, epoch, resumed, isCopyUndecided } : { guest, epoch, resumed };
   }
 
@@ -351,7 +351,7 @@ export class AdminClient {
     this.#client.close();
   }
 
-  /** Waits for a process to start or exit, for as long as the agent answers other calls. */
+  /** Waits for a VM to start or exit, for as long as the agent answers other calls. */
   #callSlow<Q extends MessageClass, A extends MessageClass>(
     method: AdminMethod<Q, A>,
     request: Parameters<Q['encode']>[0],

@@ -50,6 +50,11 @@ export class NodeAssembly {
     return new RunningNode(this.#options, node, { ...parts, ...facades });
   }
 
+  /** Makes VMs wait to come to this host, until the returned function is called. */
+  holdAdmissions(): () => void {
+    return this.#embedder.gate.hold();
+  }
+
   /** Stops the actors, and waits for the state store's pending writes. */
   async close(): Promise<void> {
     await shutDown(this.#parts.host);

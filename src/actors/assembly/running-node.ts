@@ -109,6 +109,7 @@ export class RunningNode implements DwcpNode {
   readonly domains: Domains;
   readonly state: SharedState;
   readonly actor: DwcpNode['actor'];
+  readonly eachVm: DwcpNode['eachVm'];
   readonly documents: DwcpNode['documents'];
   readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
@@ -137,6 +138,7 @@ export class RunningNode implements DwcpNode {
     parts.state.onException = onException;
     const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
     this.actor = embedder.actor;
+    this.eachVm = embedder.eachVm;
     this.documents = embedder.documents;
     this.streams = embedder.streams;
     this.recovery = node.recovery.face(this.#calls, this.documents);

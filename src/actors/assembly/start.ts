@@ -22,7 +22,6 @@ import { FileShelf } from '../../transports/state/file-shelf.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
-import { holdAdmissions } from '../embedder/startup-gate.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import { rdmaPlan } from '../link/rdma.ts';
 import { encryptionPolicy } from '../link/seal.ts';
@@ -116,6 +115,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
       stateStore: new FileShelf(join(options.dataDir, 'state')),
       linkSamples: linkSamples(join(options.dataDir, 'links')),
     });
+    const admitVms = assembly.holdAdmissions();
     const protocols = [...assembly.protocols, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
@@ -154,11 +154,11 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     const { random, bulk } = parts;
     const onStopping = (): void => identity.stopWatching();
     const running = assembly.start(node, { random, bulk, identity, onStopping, close });
-    const handOver = holdAdmissions(running);
     halt.listener = (error) => running.halt(error);
     const renewing = renewal?.start(node, () => running.reloadIdentity());
     identity.watch(node.view, logger, renewing);
-    handOver();
+    // By then the caller's `await` has continued, and it has had its turn to call `eachVm`.
+    setImmediate(admitVms);
     return running;
   } catch (error) {
     await close();

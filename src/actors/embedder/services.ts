@@ -1,25 +1,31 @@
 /** The parts of a node that run the embedder's code. Real and simulated nodes share them. */
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
+import { assert } from '../../util/assert.ts';
 import type { Protocol } from '../protocols.ts';
 import { EmbedderActors } from './actors/facade.ts';
 import { EmbedderDocuments } from './documents/facade.ts';
+import { EachVm } from './each-vm/facade.ts';
 import type { EmbedderParts } from './parts.ts';
 import { StartupGate, startupGates } from './startup-gate.ts';
 import { EmbedderStreams, type StreamsSettings } from './streams/facade.ts';
 
-export type EmbedderApi = Pick<DwcpNode, 'actor' | 'documents' | 'streams'>;
+export type EmbedderApi = Pick<DwcpNode, 'actor' | 'eachVm' | 'documents' | 'streams'>;
 
 export class EmbedderServices {
   /** Pass these to `spawnNode`. */
   readonly protocols: readonly Protocol[];
-  readonly #gate = new StartupGate();
+  readonly gate: StartupGate = new StartupGate();
   readonly #actors: EmbedderActors;
   readonly #documents = new EmbedderDocuments();
   readonly #streams: EmbedderStreams;
+  #eachVm: EachVm | null = null;
 
   /** Throws if an actor's definition is invalid. */
   constructor(options: Pick<StartNodeOptions, 'actors'> & StreamsSettings) {
-    this.#actors = new EmbedderActors(options.actors ?? []);
+    this.#actors = new EmbedderActors(options.actors ?? [], (parts, scheduler) => {
+      this.#eachVm = new EachVm(parts, scheduler, this.gate);
+      parts.view.preparations = this.#eachVm;
+    });
     this.#streams = new EmbedderStreams(options);
     this.protocols = [this.#actors, this.#documents, this.#streams].flatMap(
       ({ protocols }) => protocols,
@@ -28,9 +34,11 @@ export class EmbedderServices {
 
   /** Returns the public interface. The embedder's actors start after the current call stack. */
   start(parts: EmbedderParts): EmbedderApi {
-    startupGates.set(parts.node, this.#gate);
+    assert(this.#eachVm !== null, "the embedder's protocols have been spawned");
+    startupGates.set(parts.node, this.gate);
     return {
       actor: this.#actors.start(parts),
+      eachVm: this.#eachVm.start(parts),
       documents: this.#documents.start(parts),
       streams: this.#streams.start(parts),
     };
@@ -38,6 +46,7 @@ export class EmbedderServices {
 
   /** Call it while the links are still up, so that the peers learn of the stop. */
   stop(): Promise<void> {
+    this.#eachVm?.stop();
     return this.#streams.stop();
   }
 }

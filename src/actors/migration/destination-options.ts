@@ -1,5 +1,6 @@
 /** What the node passes to the session of an incoming migration. */
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
+import type { Preparations } from '../../ports/preparations.ts';
 import type {
   DestinationBeginning,
   DestinationResult,
@@ -21,6 +22,8 @@ export interface DestinationSpec {
 export interface DestinationSessionOptions extends DestinationSpec, SessionParts {
   readonly to: string;
   readonly hypervisor: Hypervisor | null;
+  /** A function, because a recovered migration is older than the embedder's services. */
+  readonly preparations: () => Preparations;
   readonly link: SessionLink | null;
   readonly publish: (status: SessionStatus) => void;
   /** Called when this host has become the VM's owner, so that the node starts managing the VM. */

@@ -30,6 +30,7 @@ import { DestinationReport } from './destination-report.ts';
 import { recheck, resumeLeft } from './guest-operations.ts';
 import { onceWritable } from './handover.ts';
 import { OpenEnd } from './open-end.ts';
+import { ProgramCall } from './program.ts';
 import { notReattachable, replacementLost, returnPathStalled } from './session-errors.ts';
 import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
 import { descriptionOf } from './terms.ts';
@@ -54,6 +55,7 @@ export class DestinationSession {
   readonly #machine: DestinationMachine;
   readonly #shell: MigrationShell<DestinationMessage>;
   readonly #end: OpenEnd;
+  readonly #program: ProgramCall;
   #incoming: IncomingGuest | null = null;
   /** The VM process recovered after an agent restart, until `#incoming` takes it over. */
   #left: Guest | null;
@@ -72,7 +74,9 @@ export class DestinationSession {
     this.#left = options.arrived;
     this.#end = new OpenEnd(options.arrived);
     this.#shell = new MigrationShell(migrationId, link, options);
-    this.#machine = new DestinationMachine({ migrationId, self: to, from, begin });
+    this.#program = new ProgramCall(options);
+    const needsPreparation = this.#program.isNeeded;
+    this.#machine = new DestinationMachine({ migrationId, self: to, from, begin, needsPreparation });
     this.#report = new DestinationReport(options, this.#machine);
     this.#step({ type: 'start' }, context);
     // Pass in the VM's current ownership, because the migration's `prepare` entry in the replicated
@@ -82,6 +86,7 @@ export class DestinationSession {
   }
 
   stopped(): void {
+    this.#program.end();
     if (!this.#isFinished) this.#end.detach();
   }
 
@@ -207,6 +212,10 @@ export class DestinationSession {
   #perform(effect: DestinationEffect, context: Context): void {
     const incoming = this.#incoming;
     switch (effect.type) {
+      case 'askProgram':
+        return this.#program.ask(context, toInput);
+      case 'abandonProgram':
+        return context.effect(() => this.#program.end());
       case 'prepareIncoming':
         return this.#prepare(effect.terms, context);
       case 'resumeIncoming':

@@ -12,6 +12,7 @@ import type {
 } from '../../api.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
+import type { Preparations } from '../../ports/preparations.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -42,8 +43,11 @@ export class NodeView {
    * started.
    */
   readonly silent: Map<string, number> = new Map();
-  /** The VMs that are slow to start here. A quick start never appears. */
-  readonly starting: Map<string, { readonly pid: number; readonly facts: VmFacts }> = new Map();
+  /**
+   * The VMs that are slow to start here. A quick start never appears. The pid is null while the
+   * embedder prepares for the VM.
+   */
+  readonly starting: Map<string, { readonly pid: number | null; readonly facts: VmFacts }> = new Map();
   /**
    * VMs whose process exited during an outgoing migration. They count as off only once that
    * migration has ended too.
@@ -68,6 +72,8 @@ export class NodeView {
   isDrained: (host: string) => boolean = () => false;
   /** Whether fencing would restart the VM elsewhere if this host died. */
   canFailOver: (vm: string) => boolean = () => false;
+  /** What the embedder does before a VM may run here. */
+  preparations: Preparations = { isNeeded: () => false, prepare: () => () => {} };
   /** How far this host's own shutdown has come. Null unless it has begun. */
   shutdown: ShutdownStage | null = null;
   onAnnounce: () => void = () => {};

@@ -10,6 +10,7 @@ import {
   type Adoptee,
   type AdoptInput,
   guestState,
+  type PreparationTime,
   unrecorded,
 } from '../../protocols/vms/adoption.ts';
 import { assert } from '../../util/assert.ts';
@@ -37,6 +38,8 @@ export interface AdoptionParts {
 export interface Candidate extends Adoptee {
   /** Finds or starts the guest. */
   readonly open: (done: Completion<Guest>) => void;
+  /** Called every few seconds while the embedder prepares for the VM. */
+  readonly onWait?: () => void;
 }
 
 interface Run {
@@ -44,6 +47,7 @@ interface Run {
   readonly core: Adopt;
   readonly done: Completion<string>;
   guest: Guest | null;
+  endPreparation?: () => void;
 }
 
 export class Adoption {
@@ -73,7 +77,14 @@ export class Adoption {
     }
     this.#names.add(name);
     const core = new Adopt(candidate, host, (entry) => this.#verdictOnRegistered(entry));
-    this.#step({ candidate, core, done, guest: null }, { type: 'begin' });
+    const preparation = this.#preparationTime(name);
+    this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
+  }
+
+  #preparationTime(vm: string): PreparationTime | undefined {
+    const { host, ownership, view } = this.#parts;
+    if (!view.preparations.isNeeded()) return undefined;
+    return (ownership.get(vm)?.owner ?? host) === host ? 'first' : 'registered';
   }
 
   /**
@@ -117,10 +128,15 @@ export class Adoption {
   }
 
   #perform(run: Run, effect: AdoptEffect): void {
-    const { ownership, offNotes } = this.#parts;
-    const { name } = run.candidate;
+    const { ownership, offNotes, view } = this.#parts;
+    const { name, onWait } = run.candidate;
     const step = (input: AdoptInput): void => this.#step(run, input);
     switch (effect.type) {
+      case 'prepare':
+        run.endPreparation = view.preparations.prepare({ vm: name, from: null, onWait }, (outcome) =>
+          step({ type: 'prepared', outcome }),
+        );
+        return;
       case 'propose':
         return ownership.propose(effect.command, REGISTER_TIMEOUT_MS, (outcome) =>
           step({ type: 'answered', outcome }),
@@ -144,6 +160,7 @@ export class Adoption {
         return this.#unregister(name, effect.epoch);
       case 'finish':
         this.#names.delete(name);
+        run.endPreparation?.();
         return run.done(effect.outcome);
     }
   }

@@ -79,6 +79,7 @@ export function hostKnowledge(
     bootId: parts.ports.bootId ?? null,
     pendingEnds: () => parts.ends?.pending ?? new Map(),
     isOpening: (vm) => parts.adoption.opening.has(vm),
+    needsPreparation: () => view.preparations.isNeeded(),
     isMigrating: (vm) => parts.adoption.isMigrating(vm),
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,

@@ -13,7 +13,13 @@ import type { ActorContext, SpawnOptions } from '../host/system.ts';
 export type PortAction = Exclude<VmAction, { readonly type: 'watchLog' }>;
 
 export interface ProcedureParts {
-  readonly perform: (vm: string, action: PortAction, done: Completion<VmInput>) => void;
+  /** `atEnd` takes what has to be called once the procedure has ended. */
+  readonly perform: (
+    vm: string,
+    action: PortAction,
+    done: Completion<VmInput>,
+    atEnd: (cleanUp: () => void) => void,
+  ) => void;
   readonly onLogChange: (listener: (vm: string) => void) => void;
   readonly audit: (vm: string, message: string) => void;
 }
@@ -53,6 +59,7 @@ class Procedures {
   readonly #running = new Map<number, Run>();
   /** The operations that wait for a change in the replicated log: the VM's name by operation id. */
   readonly #watching = new Map<number, string>();
+  readonly #cleanUps = new Map<number, () => void>();
   #lastId = 0;
 
   constructor(parts: ProcedureParts, context: Context) {
@@ -95,7 +102,11 @@ class Procedures {
         case 'finish':
           this.#running.delete(id);
           if (this.#watching.delete(id)) context.cancelTimer(String(id));
-          context.effect(() => (run.done as Completion<unknown>)(effect.outcome));
+          context.effect(() => {
+            this.#cleanUps.get(id)?.();
+            this.#cleanUps.delete(id);
+            (run.done as Completion<unknown>)(effect.outcome);
+          });
           break;
         case 'audit':
           context.effect(() => this.#parts.audit(vm, effect.message));
@@ -117,6 +128,7 @@ class Procedures {
       const input: VmInput = outcome.ok ? outcome.value : { type: 'failed', error: outcome.error };
       return { type: 'input', id, input };
     });
-    context.effect(() => contain((answer) => this.#parts.perform(vm, action, answer), done));
+    const atEnd = (cleanUp: () => void): void => void this.#cleanUps.set(id, cleanUp);
+    context.effect(() => contain((answer) => this.#parts.perform(vm, action, answer, atEnd), done));
   }
 }

@@ -1,6 +1,6 @@
 /** Passes on the progress of VMs that are slow to start or to exit on this host. */
 
-import type { OnProgress } from '../../ports/vmm/progress.ts';
+import type { SlowProcess } from '../../ports/vmm/progress.ts';
 import type { StoredSpec, VmPorts } from '../../ports/vms.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
@@ -12,6 +12,9 @@ export interface SlowProcessParts {
   readonly view: NodeView;
   readonly ports: Pick<VmPorts, 'watchExit'>;
 }
+
+/** Without a process, it is the embedder's program that takes long to prepare for the VM. */
+export type OnSlowStart = (process?: SlowProcess) => void;
 
 export class SlowProcesses {
   readonly #parts: SlowProcessParts;
@@ -26,12 +29,13 @@ export class SlowProcesses {
   start(
     vm: string,
     spec: StoredSpec,
-    start: (onProgress: OnProgress, done: Completion<unknown>) => void,
+    start: (onProgress: OnSlowStart, done: Completion<unknown>) => void,
     done: Completion<unknown>,
   ): void {
     const { starting } = this.#parts.view;
     let isSlow = false;
-    const onProgress: OnProgress = ({ pid }) => {
+    const onProgress: OnSlowStart = (slow) => {
+      const pid = slow?.pid ?? null;
       isSlow = true;
       const facts = attempt(() => factsOf(vm, spec));
       if (facts.ok)
@@ -62,8 +66,9 @@ export class SlowProcesses {
   }
 }
 
-function stillStarting(vm: string, host: string, pid: number): DwcpError {
+function stillStarting(vm: string, host: string, pid: number | null): DwcpError {
+  const kill = pid === null ? '' : ` To make its start fail now, kill process ${pid} on ${host}.`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is still starting on "${host}"`, {
-    hint: `Stop it once it runs. To make its start fail now, kill process ${pid} on ${host}.`,
+    hint: `Stop it once it runs.${kill}`,
   });
 }

@@ -42,10 +42,10 @@ import type { FencingNews, FencingParts } from './fencing.ts';
 import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { VmListings } from './listings.ts';
-import { type PortAction, type ProcedureNews, procedureActor } from './procedures.ts';
+import { type PortAction, type ProcedureNews, type ProcedureParts, procedureActor } from './procedures.ts';
 import { mayBeSlow, readProof, readRequest } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
-import { SlowProcesses } from './slow-processes.ts';
+import { type OnSlowStart, SlowProcesses } from './slow-processes.ts';
 import { spawnFencing } from './spawn-fencing.ts';
 
 export interface VmsParts
@@ -96,7 +96,7 @@ export class SpawnedVms {
     this.listings = new VmListings(parts, this.#definitions, this.domains);
     this.#procedures = host.spawn(
       procedureActor({
-        perform: (vm, action, done) => this.#perform(vm, action, done),
+        perform: (...asked) => this.#perform(...asked),
         onLogChange: (listener) => ownership.onChange(listener),
         audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
       }),
@@ -160,8 +160,8 @@ export class SpawnedVms {
     this.run(procedureFor(request.value, this.known), done);
   }
 
-  #perform(vm: string, action: PortAction, answer: Completion<VmInput>): void {
-    const { node, adoption, ownership, placement, ends } = this.#parts;
+  #perform(...[vm, action, answer, atEnd]: Parameters<ProcedureParts['perform']>): void {
+    const { node, adoption, ownership, placement, ends, view } = this.#parts;
     const done = answering(answer, () => DONE);
     switch (action.type) {
       case 'catchUp':
@@ -208,6 +208,11 @@ export class SpawnedVms {
         return this.#ifDisksAreReady(vm, action.spec, answer, () =>
           this.#admit(vm, action.spec, answer),
         );
+      }
+      case 'prepare': {
+        const prepare = (onWait: OnSlowStart, prepared: Completion<void>): void =>
+          atEnd(view.preparations.prepare({ vm, from: null, onWait }, prepared));
+        return this.#slow.start(vm, action.spec, prepare, done);
       }
       case 'boot':
         if (action.failoverEpoch) ends?.add(vm, action.failoverEpoch, 'fenced');
@@ -314,10 +319,11 @@ export class SpawnedVms {
     const { spec } = action;
     const problem = this.#check(vm, action.spec);
     if (problem !== null) return done(failed(problem));
-    const adopt = (onProgress: OnProgress, adopted: Completion<unknown>): void => {
+    const adopt = (onProgress: OnSlowStart, adopted: Completion<unknown>): void => {
       const open = (opened: Completion<Guest>): void =>
         runPlainSteps(this.#open(vm, action, onProgress), opened);
-      adoption.adopt({ name: vm, open, isDomain: spec.kind === 'libvirt' }, adopted);
+      const isDomain = spec.kind === 'libvirt';
+      adoption.adopt({ name: vm, open, isDomain, onWait: onProgress }, adopted);
     };
     this.#slow.start(vm, spec, adopt, done);
   }
@@ -326,6 +332,8 @@ export class SpawnedVms {
     const { spec } = action;
     // A failover's check came before the fencing, while the old process could still write.
     if (action.isChecked) yield* this.#checkOverlays(vm, spec);
+    // The disks were checked before the embedder's preparation, which may have taken minutes.
+    else if (this.known.needsPreparation?.()) yield* this.#checkDisks(vm, spec);
     const refusal = refusalToOpen(vm, action, this.known);
     if (refusal !== null) throw refusal;
     return yield* call<Guest>((opened) => {

@@ -16,6 +16,7 @@ import {
   loaded,
   prepare,
   prepared,
+  programAnswered,
   progressed,
   recheck,
   rechecked,
@@ -133,6 +134,8 @@ function take(state: DestinationState, input: DestinationInput): void {
       return;
     case 'stored':
       return stored(state, input.token, input.outcome);
+    case 'programAnswered':
+      return programAnswered(state, input.outcome);
     case 'prepared':
       return prepared(state, input.outcome);
     case 'hashReceived':

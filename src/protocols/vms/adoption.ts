@@ -25,26 +25,43 @@ export interface Adoptee {
   readonly isDomain?: boolean;
 }
 
+/**
+ * When the embedder's program prepares for the VM. That comes `first`, so that a refusal leaves the
+ * log as it was. If another host seems to own the VM, it waits until the log has `registered` it
+ * here, so that a mistaken name does not disturb that VM.
+ */
+export type PreparationTime = 'first' | 'registered';
+
 export type AdoptInput =
-  | { readonly type: 'begin' }
+  | { readonly type: 'begin'; readonly preparation?: PreparationTime | undefined }
+  | { readonly type: 'prepared'; readonly outcome: Outcome<void> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
   | { readonly type: 'opened'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'managed' | 'killed'; readonly outcome: Outcome<unknown> };
 
 export type AdoptEffect =
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
-  | { readonly type: 'open' | 'kill' | 'detach' }
+  | { readonly type: 'prepare' | 'open' | 'kill' | 'detach' }
   /** The process could not be killed, so this host no longer knows that the VM is off. */
   | { readonly type: 'dropOffNote' }
   | { readonly type: 'manage' | 'unregister'; readonly epoch: number }
   | { readonly type: 'finish'; readonly outcome: Outcome<string> };
 
 type Effects = readonly AdoptEffect[];
-type Phase = 'new' | 'registering' | 'renewing' | 'opening' | 'managing' | 'killing' | 'ended';
+type Phase =
+  | 'new'
+  | 'preparing'
+  | 'registering'
+  | 'renewing'
+  | 'opening'
+  | 'managing'
+  | 'killing'
+  | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = {
-  new: ['registering'],
-  registering: ['renewing', 'opening', 'ended'],
+  new: ['preparing', 'registering'],
+  preparing: ['registering', 'opening', 'ended'],
+  registering: ['renewing', 'preparing', 'opening', 'ended'],
   renewing: ['registering', 'ended'],
   opening: ['managing', 'ended'],
   managing: ['killing', 'ended'],
@@ -57,6 +74,7 @@ export class Adopt {
   readonly #host: string;
   readonly #verdictOn: (entry: VmOwnership) => StartVerdict;
   readonly #phases = new Phases<Phase>('an adoption', TRANSITIONS, 'new');
+  #preparation: PreparationTime | undefined;
   #hasRenewed = false;
   #epoch = 0;
   /** No other process of the VM can be running here, so a failure may unregister it again. */
@@ -73,7 +91,13 @@ export class Adopt {
   step(input: AdoptInput): Effects {
     switch (input.type) {
       case 'begin':
+        if (!this.#adoptee.adoptsProcess) this.#preparation = input.preparation;
+        if (this.#preparation === 'first') return this.#enter('preparing', { type: 'prepare' });
         return this.#register();
+      case 'prepared':
+        if (!input.outcome.ok) return this.#undo(input.outcome.error);
+        if (this.#preparation === 'first') return this.#register();
+        return this.#enter('opening', { type: 'open' });
       case 'answered':
         if (this.#phases.is('registering')) return this.#registered(input.outcome);
         return input.outcome.ok ? this.#register() : this.#finish(input.outcome);
@@ -104,6 +128,8 @@ export class Adopt {
     this.#isKnownOff = verdict === 'start';
     if (verdict === 'migrating')
       return this.#finish(failed(guestState(`"${vm}" is in a migration`)));
+    if (verdict === 'start' && this.#preparation === 'registered')
+      return this.#enter('preparing', { type: 'prepare' });
     if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess))
       return this.#enter('opening', { type: 'open' });
     if (verdict === 'mayRun' || this.#hasRenewed) return this.#finish(failed(unrecorded(vm, host)));

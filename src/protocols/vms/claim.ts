@@ -45,6 +45,8 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
   readonly guest: () => { readonly migrationId: string | null } | undefined;
   /** The PID of a process of the VM that has not responded since this agent started. */
   readonly silentPid: () => number | undefined;
+  /** The program that embeds dwcp here has to prepare for a VM before it runs. */
+  readonly needsPreparation?: () => boolean;
   /** The VM's outgoing migration on this host, if any. */
   readonly source: () => { readonly migrationId: string; readonly copy: FrozenCopy | null } | null;
 }
@@ -58,6 +60,7 @@ export type ClaimInput =
    * The host from which the VM was previously taken answered a ping sent after this claim arrived.
    */
   | { readonly type: 'formerOwnerHeard' }
+  | { readonly type: 'prepared'; readonly outcome: Outcome<void>; readonly nowUs: number }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
 
 export type ClaimEffect =
@@ -71,6 +74,8 @@ export type ClaimEffect =
    * `discardCopy` destroys that process, and `tellSource` reports that this host owns the VM again.
    */
   | { readonly type: 'discardCopy' | 'tellSource' }
+  /** Has the embedder's program prepare for the VM. The result comes back as `prepared`. */
+  | { readonly type: 'prepare' }
   /** Proposes the command to the replicated log. The result comes back as the input `answered`. */
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
   | { readonly type: 'finish'; readonly result: ClaimResult };
@@ -95,11 +100,13 @@ export type ClaimResult =
   | { readonly type: 'notTaken'; readonly code: OwnershipRefusal }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
-type Phase = 'new' | 'awaitingOwner' | 'proposing' | 'ended';
+type Phase = 'new' | 'awaitingOwner' | 'preparing' | 'prepared' | 'proposing' | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = {
-  new: ['awaitingOwner', 'proposing', 'ended'],
-  awaitingOwner: ['awaitingOwner', 'proposing', 'ended'],
+  new: ['awaitingOwner', 'preparing', 'proposing', 'ended'],
+  awaitingOwner: ['awaitingOwner', 'preparing', 'proposing', 'ended'],
+  preparing: ['prepared', 'ended'],
+  prepared: ['awaitingOwner', 'proposing', 'ended'],
   proposing: ['ended'],
   ended: [],
 };
@@ -116,6 +123,7 @@ export class Claim {
    */
   #migrationId: string | null = null;
   #isFormerOwnerHeard = false;
+  #isPrepared = false;
 
   constructor(request: ClaimRequest, known: ClaimKnowledge) {
     this.#request = request;
@@ -125,11 +133,12 @@ export class Claim {
 
   step(input: ClaimInput): readonly ClaimEffect[] {
     if (input.type === 'answered') return this.#answered(input.outcome);
-    if (!this.#phases.is('new', 'awaitingOwner')) return [];
+    if (input.type === 'prepared') return this.#prepared(input.outcome, input.nowUs);
     if (input.type === 'formerOwnerHeard') {
       this.#isFormerOwnerHeard = true;
       return [];
     }
+    if (!this.#phases.is('new', 'awaitingOwner', 'prepared')) return [];
     const entry = this.#known.entry();
     if (entry === null) return this.#finish({ type: 'unknownVm' });
     // The operator asserted that the earlier owner is dead, so refuse if the VM has changed owner
@@ -148,6 +157,7 @@ export class Claim {
     const { choice } = this.#request;
     if (choice === null) return this.#finish({ type: 'choiceMissing' });
     const isResumed = choice === 'resume';
+    if (isResumed && this.#mustPrepare()) return this.#prepare();
     const finish = this.#finish({ type: 'claimed', epoch, copy: isResumed ? 'resumed' : 'none' });
     return [{ type: isResumed ? 'tellSource' : 'discardCopy' }, ...finish];
   }
@@ -180,14 +190,37 @@ export class Claim {
     const pid = silentPid();
     if (pid !== undefined) return this.#finish({ type: 'silentCopyHere', pid });
     if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });
+    const source = this.#committedSource(entry);
+    const mayResume =
+      source !== null && source.copy !== 'outdated' && this.#request.choice !== 'discard';
+    if (mayResume && this.#mustPrepare()) return this.#prepare();
     this.#phases.enter('proposing');
-    this.#migrationId = this.#committedSource(entry)?.migrationId ?? null;
+    this.#migrationId = source?.migrationId ?? null;
     const { vm, operator, choice } = this.#request;
     const command = { type: 'claim', vm, epoch: entry.epoch, host, operator } as const;
     const propose = { type: 'propose', command } as const;
     return choice === 'discard' && this.#migrationId !== null
       ? [{ type: 'discardCopy' }, propose]
       : [propose];
+  }
+
+  /** Only a claim that resumes a frozen copy lets the VM run. After any other, a start has to. */
+  #mustPrepare(): boolean {
+    const { guest, needsPreparation } = this.#known;
+    return !this.#isPrepared && guest() !== undefined && needsPreparation?.() === true;
+  }
+
+  #prepare(): readonly ClaimEffect[] {
+    this.#phases.enter('preparing');
+    return [{ type: 'prepare' }];
+  }
+
+  /** A refusal changes nothing, so the claim can be repeated. Consent may have taken long. */
+  #prepared(outcome: Outcome<void>, nowUs: number): readonly ClaimEffect[] {
+    if (!outcome.ok) return this.#finish({ type: 'failed', error: outcome.error });
+    this.#isPrepared = true;
+    this.#phases.enter('prepared');
+    return this.step({ type: 'review', nowUs });
   }
 
   /**

@@ -11,6 +11,7 @@ import { hostOf } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
 import { secondCopy } from './choice.ts';
 import { COMMAND_FAILED, NO_COMMAND } from './fence.ts';
+import { isRefusedByProgram } from './preparation.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -48,6 +49,7 @@ export class Failover extends Procedure<Phase, void> {
    */
   override step(input: VmInput): VmEffects<void> {
     if (input.type !== 'failed' || this.#search === null) return super.step(input);
+    if (isRefusedByProgram(input.error)) return this.#answered({ ...input, type: 'refused' });
     const { code } = input.error;
     const cannotFence =
       code === NO_COMMAND || (code === COMMAND_FAILED && !trustsPeers(this.known));

@@ -56,6 +56,8 @@ export interface HostKnowledge {
   readonly hasProcess: (vm: string) => boolean;
   /** This host is starting or adopting the VM. */
   readonly isOpening: (vm: string) => boolean;
+  /** The program that embeds dwcp here has to prepare for a VM before it runs. */
+  readonly needsPreparation?: () => boolean;
   /** A migration of the VM is under way on this host, whatever the log says by now. */
   readonly isMigrating: (vm: string) => boolean;
   /** Whether the VM has a definition, even one that this release cannot read. */
@@ -202,6 +204,8 @@ export type VmAction =
   | { readonly type: 'admit'; readonly host: string }
   /** Checks that this host could start a VM from `spec`. Answered by `admitted`. */
   | { readonly type: 'check'; readonly spec: StoredSpec }
+  /** Has the embedder's program prepare for the VM. That holds until the procedure has ended. */
+  | { readonly type: 'prepare'; readonly spec: StoredSpec }
   /**
    * Registers this host as the VM's owner in the replicated log, and then starts the VM's process,
    * unless its definition or disks have changed in the meantime.

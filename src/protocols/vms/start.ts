@@ -8,6 +8,7 @@ import { type Candidate, HostSearch } from './admission.ts';
 import { notWanted } from './boot.ts';
 import { secondCopy } from './choice.ts';
 import { APPLIED_WITHIN_MS, notApplied } from './errors.ts';
+import { isRefusedByProgram } from './preparation.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -34,7 +35,7 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
   following: ['catchingUp', 'ended'],
   admitting: ['admitting', 'freeingName', 'booting', 'ended'],
   freeingName: ['booting', 'ended'],
-  booting: ['awaitingLog', 'ended'],
+  booting: ['admitting', 'freeingName', 'booting', 'awaitingLog', 'ended'],
   awaitingLog: ['ended'],
   ended: [],
 };
@@ -61,6 +62,13 @@ export class Start extends Procedure<Phase, VmPlace> {
     super(vm, known, TRANSITIONS);
     this.#wanted = wanted;
     this.#failedOn = failedOn;
+  }
+
+  /** A host's program is asked only once that host is chosen, so its refusal comes this late. */
+  override step(input: VmInput): VmEffects<VmPlace> {
+    if (input.type !== 'failed' || this.#search === null || !isRefusedByProgram(input.error))
+      return super.step(input);
+    return this.#approach(this.#search.answered(this.#host, { ...input, type: 'refused' }));
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {

@@ -19,7 +19,7 @@ import {
 } from './procedure.ts';
 import { isStopping } from './restart/wanted.ts';
 
-type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'claiming' | 'booting';
+type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'preparing' | 'claiming' | 'booting';
 
 /**
  * The phases of a failover on the new host. It can take ownership (`claiming`) and boot the VM only
@@ -29,7 +29,8 @@ const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
   new: ['catchingUp'],
   catchingUp: ['checking', 'ended'],
   checking: ['fencing', 'ended'],
-  fencing: ['fencing', 'claiming', 'ended'],
+  fencing: ['fencing', 'preparing', 'claiming', 'ended'],
+  preparing: ['claiming', 'ended'],
   claiming: ['booting', 'ended'],
   booting: ['ended'],
   ended: [],
@@ -75,6 +76,11 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
       case 'fencing':
         assert(input.type === 'fenced', 'fencing is answered with a proof');
         return this.#claim(input.proof);
+      case 'preparing':
+        assert(this.#proof !== null, 'the owner was fenced before the preparation');
+        if (hasReturned(this.#proof, this.known))
+          return this.fail(cameBack(this.vm, this.#proof.owner));
+        return this.#claim(this.#proof);
       case 'claiming':
         return this.#boot();
       case 'booting':
@@ -94,6 +100,10 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     if (!spec.ok) return this.fail(spec.error);
     const closed = refusalOfHost(known);
     if (closed !== null) return this.fail(closed);
+    // After the fencing, so that the program may take what the old process had. Before the claim,
+    // so that another host can still take the VM after a refusal.
+    if (this.phase === 'fencing' && known.needsPreparation?.())
+      return this.enter('preparing', { type: 'prepare', spec: spec.value });
     const { epoch } = proof;
     const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
     // Propose the change of owner without a timeout. If we gave up and it took effect later, this

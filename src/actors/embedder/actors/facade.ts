@@ -5,7 +5,7 @@ import { type Answer, type Role, TELL } from '../../../protocols/messaging/types
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import type { CallOptions, OpenCalls } from '../../../util/open-calls.ts';
-import type { Protocol } from '../../protocols.ts';
+import type { Protocol, ProtocolParts } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
@@ -16,6 +16,7 @@ import { type AnyActor, checkActors, checkType } from './define.ts';
 import { Exchange } from './exchange.ts';
 import { PREFIX } from './peer.ts';
 import type { RoleMessage } from './role-mail.ts';
+import type { Scheduler } from './scheduler.ts';
 
 const ASK_TIMEOUT_MS = 30_000;
 
@@ -24,11 +25,16 @@ export class EmbedderActors {
   readonly #definitions: readonly AnyActor[];
   #exchange: Exchange | null = null;
 
-  constructor(definitions: readonly AnyActor[]) {
+  /** `onSpawned` shares the scheduler with the rest of the embedder's code. */
+  constructor(
+    definitions: readonly AnyActor[],
+    onSpawned?: (parts: ProtocolParts, scheduler: Scheduler) => void,
+  ) {
     checkActors(definitions);
     this.#definitions = [...definitions];
     const spawn: Protocol['spawn'] = (host, parts) => {
       this.#exchange = new Exchange(host, parts, this.#definitions);
+      onSpawned?.(parts, this.#exchange.scheduler);
       return this.#exchange;
     };
     this.protocols = [{ prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn }];

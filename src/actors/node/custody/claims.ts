@@ -38,6 +38,7 @@ interface OpenClaim {
   readonly core: Claim;
   /** The link over which the VM's owner was last pinged, to check that it really is dead. */
   pinged: SessionLink | null;
+  endPreparation?: () => void;
 }
 
 /**
@@ -104,6 +105,7 @@ export class Claims {
       history: () => ownership.history(vm),
       guest: () => guests.get(vm),
       silentPid: () => view.silent.get(vm),
+      needsPreparation: () => view.preparations.isNeeded(),
       source: () => {
         const session = sessions.sourceOf(vm);
         if (session === undefined) return null;
@@ -144,6 +146,14 @@ export class Claims {
         return void sessions.sourceOf(vm)?.ref.tell({ type: 'discardCopy' });
       case 'tellSource':
         return void sessions.sourceOf(vm)?.ref.tell({ type: 'claimed', operator, resumeCopy });
+      case 'prepare': {
+        const done = context.completion<void>((outcome) =>
+          news({ type: 'prepared', outcome, nowUs: context.nowUs() }),
+        );
+        return context.effect(() => {
+          claim.endPreparation = options.view.preparations.prepare({ vm, from: null }, done);
+        });
+      }
       case 'propose': {
         const done = context.completion<OwnershipAnswer>((outcome) =>
           news({ type: 'answered', outcome }),
@@ -153,6 +163,7 @@ export class Claims {
       }
       case 'finish':
         this.#open.delete(command);
+        if (claim.endPreparation) context.effect(claim.endPreparation);
         return context.effect(() => command.done(receiptOf(vm, options.id, effect.result)));
     }
   }

@@ -233,6 +233,7 @@ export class SessionTable {
       ...spec,
       to: id,
       hypervisor,
+      preparations: () => this.#options.view.preparations,
       link: this.#links.get(from),
       ...this.#parts(migrationId, guestName, context),
       publish: (status) => this.#publish(status, null),

@@ -5,13 +5,15 @@
 
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { SlowProcess } from '../../../ports/vmm/progress.ts';
-import { failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { assert } from '../../../util/assert.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { notAdmitted } from '../errors.ts';
 import { termsOfAttempt } from '../page-space.ts';
 import { isReattachable, type MigrationTerms, olderPeer, outlivesAgents } from '../types.ts';
 import { arrive } from './commit.ts';
 import { discardNow, fail } from './discard.ts';
 import { memoryCame } from './postcopy.ts';
+import { openIncoming } from './program.ts';
 import { noteIncoming } from './reattach.ts';
 import { finish } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -20,8 +22,16 @@ import type { PreparedGuest } from './types.ts';
 export function prepare(state: DestinationState, terms: MigrationTerms): void {
   if (terms.digestKey === undefined) state.note('unkeyed', olderPeer(state.options.from));
   state.enter('preparing', 'reserving memory for the VM');
-  state.busy = 'prepareIncoming';
-  state.emit({ type: 'prepareIncoming', terms: termsOfAttempt(terms, state.attempt) });
+  openIncoming(state, { type: 'prepareIncoming', terms: termsOfAttempt(terms, state.attempt) });
+}
+
+export function programAnswered(state: DestinationState, outcome: Outcome<void>): void {
+  const effect = state.awaitsProgram;
+  assert(effect !== null, 'the program was asked');
+  state.awaitsProgram = null;
+  if (!outcome.ok) return prepared(state, outcome);
+  if (!state.wantDiscard) return state.emit(effect);
+  prepared(state, failed(state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason)));
 }
 
 export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest>): void {
@@ -60,9 +70,9 @@ export function prepared(state: DestinationState, outcome: Outcome<PreparedGuest
 }
 
 /** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */
-export function progressed(state: DestinationState, slow: SlowProcess): void {
+export function progressed(state: DestinationState, slow?: SlowProcess): void {
   if (state.wantDiscard) {
-    if (state.busy === 'prepareIncoming') state.emit({ type: 'abandonStart', slow });
+    if (slow && state.busy === 'prepareIncoming') state.emit({ type: 'abandonStart', slow });
   } else if (state.isUndecided) state.send({ type: 'starting' });
 }
 

@@ -51,6 +51,7 @@ export function beginDiscard(state: DestinationState, reason: string): void {
   state.emit({ type: 'cancelTimer', id: 'grace' });
   state.note('discarding', reason);
   state.enter('discarding', reason);
+  if (state.awaitsProgram !== null) state.emit({ type: 'abandonProgram' });
   if (state.isGone) return afterDiscard(state, { ok: true, value: undefined });
   // Do not wait for the VM to finish loading: it may be waiting for bytes that the source, having
   // aborted, never sends.

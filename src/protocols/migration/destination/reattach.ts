@@ -20,6 +20,7 @@ import {
 } from '../types.ts';
 import { fail } from './discard.ts';
 import { reattach, waitForSource } from './interruption.ts';
+import { openIncoming } from './program.ts';
 import type { DestinationState } from './state.ts';
 
 /** Continues with a partly received VM that was left by the previous agent process. */
@@ -73,8 +74,7 @@ export function resumeIncoming(state: DestinationState, terms: MigrationTerms): 
   state.forgetComparison();
   state.enter('preparing', 'checking which pages were already received');
   state.isReattaching = true;
-  state.busy = 'prepareIncoming';
-  state.emit({ type: 'resumeIncoming', terms: termsOfAttempt(terms, state.attempt) });
+  openIncoming(state, { type: 'resumeIncoming', terms: termsOfAttempt(terms, state.attempt) });
 }
 
 export function hashReceived(

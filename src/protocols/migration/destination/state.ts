@@ -13,6 +13,7 @@ import type {
   DestinationOptions,
   DestinationPhase,
   DigestBlock,
+  OpenIncoming,
 } from './types.ts';
 
 const BEFORE_FENCED: ReadonlySet<DestinationPhase> = new Set([
@@ -58,6 +59,9 @@ export class DestinationState {
    * was interrupted.
    */
   busy: 'prepareIncoming' | 'load' | 'clearing' | null = null;
+  hasAskedProgram = false;
+  /** The hypervisor operation that begins once the embedder's program has accepted the VM. */
+  awaitsProgram: OpenIncoming | null = null;
 
   // Recovery from a broken link
   readonly resumeGraceMs: number;

@@ -38,6 +38,7 @@ export interface PreparedGuest {
 export type DestinationInput =
   | CommonInput
   | { readonly type: 'start' }
+  | { readonly type: 'programAnswered'; readonly outcome: Outcome<void> }
   | { readonly type: 'prepared'; readonly outcome: Outcome<PreparedGuest> }
   | {
       readonly type: 'hashReceived';
@@ -49,7 +50,8 @@ export type DestinationInput =
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
-  | { readonly type: 'incomingProgress'; readonly slow: SlowProcess }
+  /** Without `slow`, it is the embedder's program that takes long. */
+  | { readonly type: 'incomingProgress'; readonly slow?: SlowProcess }
   | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
   | { readonly type: 'incomingFailed'; readonly error: DwcpError }
   | {
@@ -59,11 +61,18 @@ export type DestinationInput =
     }
   | { readonly type: 'cancel' };
 
-export type DestinationEffect =
-  | CommonEffect
+export type OpenIncoming =
   | { readonly type: 'prepareIncoming'; readonly terms: MigrationTerms }
   /** Continues a partly received VM over the current link. Answered with `prepared`. */
-  | { readonly type: 'resumeIncoming'; readonly terms: MigrationTerms }
+  | { readonly type: 'resumeIncoming'; readonly terms: MigrationTerms };
+
+export type DestinationEffect =
+  | CommonEffect
+  | OpenIncoming
+  /** Runs the embedder's `prepare` handlers. Answered with `programAnswered`. */
+  | { readonly type: 'askProgram' }
+  /** Makes the pending `askProgram` fail. */
+  | { readonly type: 'abandonProgram' }
   | {
       readonly type: 'hashReceived';
       readonly firstPage: number;
@@ -92,6 +101,8 @@ export interface DestinationOptions {
   readonly self: string;
   readonly from: string;
   readonly begin: DestinationBeginning;
+  /** Whether the embedder's program has to prepare for a VM. */
+  readonly needsPreparation?: () => boolean;
 }
 
 export type DestinationBeginning =

@@ -1,0 +1,167 @@
+/** `node.eachVm`: keeps the registrations, and ties their handlers to the VMs that come and go. */
+import type { DwcpNode, NodeEvent } from '../../../api.ts';
+import type { PreparationRequest, Preparations } from '../../../ports/preparations.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import type { Scheduler } from '../actors/scheduler.ts';
+import type { EmbedderParts } from '../parts.ts';
+import type { StartupGate } from '../startup-gate.ts';
+import { Aborts } from './aborts.ts';
+import { notComing, Preparation } from './preparation.ts';
+import { acceptRegistration, type Registration } from './registration.ts';
+import { type HostFacts, isFrozen, presentGuest, Stay } from './stay.ts';
+
+export class EachVm implements Preparations {
+  readonly #facts: HostFacts;
+  readonly #scheduler: Scheduler;
+  readonly #gate: StartupGate;
+  readonly #aborts: Aborts;
+  readonly #registrations = new Set<Registration>();
+  /** The function that ends each registration. */
+  readonly #ends = new Set<() => void>();
+  readonly #preparations = new Map<string, Preparation>();
+  readonly #stays = new Map<string, Stay>();
+  #onException: EmbedderParts['onException'] = () => {};
+  #lastId = 0;
+  #isWatching = false;
+  #isStopped = false;
+
+  constructor(facts: HostFacts, scheduler: Scheduler, gate: StartupGate) {
+    this.#facts = facts;
+    this.#scheduler = scheduler;
+    this.#gate = gate;
+    this.#aborts = new Aborts(scheduler);
+  }
+
+  start({ onException }: EmbedderParts): DwcpNode['eachVm'] {
+    this.#onException = onException;
+    return (options) => this.#register(acceptRegistration(options));
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#aborts.flush();
+    for (const each of this.#preparations.values()) each.nodeStopped(closed('the node has stopped'));
+    this.#preparations.clear();
+    for (const end of this.#ends) end();
+  }
+
+  isNeeded(): boolean {
+    // A stopping node has lost its registrations, and must not take that for their consent.
+    if (this.#isStopped && this.#isWatching) return true;
+    return !this.#gate.isOpen || [...this.#registrations].some(({ prepare }) => prepare);
+  }
+
+  prepare(request: PreparationRequest, done: Completion<void>): () => void {
+    // The caller stops with the node.
+    if (this.#isStopped) return () => {};
+    const { vm } = request;
+    const preparation = this.#preparationOf(request);
+    const attempt = { ...request, done };
+    this.#watch();
+    preparation.join(attempt);
+    return () => {
+      preparation.leave(attempt);
+      this.#review(vm);
+    };
+  }
+
+  #preparationOf(request: PreparationRequest): Preparation {
+    const known = this.#preparations.get(request.vm);
+    if (known?.isOver === false) return known;
+    this.#lastId += 1;
+    const preparation = new Preparation(request, {
+      self: this.#facts.self,
+      scheduler: this.#scheduler,
+      aborts: this.#aborts,
+      gate: this.#gate,
+      registrations: this.#registrations,
+      id: this.#lastId,
+    });
+    this.#preparations.set(request.vm, preparation);
+    return preparation;
+  }
+
+  #register(registration: Registration): () => void {
+    if (this.#isStopped) throw closed('eachVm was called after the node had stopped');
+    const { signal } = registration;
+    if (signal?.aborted) return () => {};
+    const end = (): void => {
+      if (!this.#registrations.delete(registration)) return;
+      this.#ends.delete(end);
+      signal?.removeEventListener('abort', end);
+      const reason = closed(this.#isStopped ? 'the node has stopped' : 'eachVm has ended');
+      for (const preparation of this.#preparations.values()) preparation.unregistered(registration);
+      for (const stay of this.#stays.values()) stay.stop(registration, reason);
+    };
+    this.#registrations.add(registration);
+    this.#ends.add(end);
+    signal?.addEventListener('abort', end);
+    this.#watch();
+    for (const stay of this.#stays.values()) stay.start(registration);
+    return end;
+  }
+
+  #watch(): void {
+    if (this.#isWatching) return;
+    const { view } = this.#facts;
+    this.#isWatching = true;
+    view.events$.subscribe((event) => {
+      const vm = subjectOf(event);
+      if (vm !== null) this.#review(vm);
+    });
+    for (const vm of view.guests.keys()) this.#review(vm);
+  }
+
+  #review(vm: string): void {
+    if (this.#isStopped) return;
+    const { self, view, ownership } = this.#facts;
+    const guest = presentGuest(vm, this.#facts);
+    const stay = this.#stays.get(vm);
+    const entry = ownership.get(vm);
+    const isOwner = entry?.owner === self;
+    if (stay !== undefined && guest === null) {
+      const reason = left(vm, self);
+      this.#stays.delete(vm);
+      stay.end(reason);
+      this.#dropPreparation(vm, reason);
+    } else if (stay === undefined && guest !== null && !isFrozen(guest, this.#facts)) {
+      // The status learns the epoch of a claim only at the next poll.
+      this.#beginStay(vm, Math.max(guest.epoch, isOwner ? entry.epoch : 0));
+    }
+    const preparation = this.#preparations.get(vm);
+    // The result of an attempt may be unknown. While the VM may still run here, its work is kept.
+    const mayRun = preparation?.hasAttempts || isOwner || view.guests.has(vm);
+    if (preparation?.isOver || (preparation && !mayRun)) this.#dropPreparation(vm, notComing(vm));
+  }
+
+  #beginStay(vm: string, epoch: number): void {
+    const onException: EmbedderParts['onException'] = (error) => this.#onException(error);
+    const stay = new Stay(vm, epoch, { scheduler: this.#scheduler, aborts: this.#aborts, onException });
+    this.#stays.set(vm, stay);
+    for (const registration of this.#registrations) stay.start(registration);
+  }
+
+  #dropPreparation(vm: string, reason: DwcpError): void {
+    this.#preparations.get(vm)?.abort(reason);
+    this.#preparations.delete(vm);
+  }
+}
+
+/** The VM whose stay may begin or end with this event. */
+function subjectOf(event: NodeEvent): string | null {
+  if (event.type === 'guest') return event.guest;
+  if (event.type === 'owner') return event.vm;
+  if (event.type !== 'migration') return null;
+  const { phase, guest } = event.status;
+  return phase === 'failed' || phase === 'cancelled' ? guest : null;
+}
+
+function left(vm: string, host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `"${vm}" has left "${host}", or has ended`, {
+    hint: 'node.owners() says where the VM is now.',
+  });
+}
+
+function closed(what: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CLOSED', what, { hint: "This host's VMs keep running." });
+}

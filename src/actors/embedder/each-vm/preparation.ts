@@ -1,0 +1,157 @@
+/**
+ * The `prepare` handlers' work for one VM, from their calls until their signals are aborted. All
+ * attempts to run the VM here share it, such as a failover and the boot within it.
+ */
+import type { PreparationRequest } from '../../../ports/preparations.ts';
+import { refusedByProgram } from '../../../protocols/vms/preparation.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { textOf } from '../actors/codec.ts';
+import type { Scheduler } from '../actors/scheduler.ts';
+import type { StartupGate } from '../startup-gate.ts';
+import type { Aborts } from './aborts.ts';
+import type { Registration } from './registration.ts';
+
+export interface PreparationParts {
+  readonly self: string;
+  readonly scheduler: Scheduler;
+  readonly aborts: Aborts;
+  readonly gate: StartupGate;
+  readonly registrations: ReadonlySet<Registration>;
+  /** Unique on this node, and names the timers. */
+  readonly id: number;
+}
+
+export interface Attempt extends PreparationRequest {
+  readonly done: Completion<void>;
+}
+
+const REPORT_EVERY_US = 3_000_000;
+
+export class Preparation {
+  readonly #vm: string;
+  readonly #from: string | null;
+  readonly #parts: PreparationParts;
+  readonly #controller = new AbortController();
+  readonly #attempts = new Set<Attempt>();
+  /** The attempts that have no answer yet. */
+  readonly #waiting = new Set<Attempt>();
+  readonly #called = new Set<Registration>();
+  /** The timer of each handler that has not settled. */
+  readonly #pending = new Map<Registration, string>();
+  #isOver = false;
+  #wasAccepted = false;
+
+  constructor({ vm, from }: PreparationRequest, parts: PreparationParts) {
+    this.#vm = vm;
+    this.#from = from;
+    this.#parts = parts;
+  }
+
+  get isOver(): boolean {
+    return this.#isOver;
+  }
+
+  get hasAttempts(): boolean {
+    return this.#attempts.size > 0;
+  }
+
+  join(attempt: Attempt): void {
+    const { gate, scheduler } = this.#parts;
+    this.#attempts.add(attempt);
+    this.#waiting.add(attempt);
+    if (this.#waiting.size === 1) this.#reportLater();
+    gate.whenOpen(() => scheduler.defer(() => this.#advance()));
+  }
+
+  leave(attempt: Attempt): void {
+    this.#attempts.delete(attempt);
+    if (!this.#waiting.delete(attempt)) return;
+    const error = notComing(this.#vm);
+    this.#parts.scheduler.defer(() => attempt.done(failed(error)));
+    if (!this.hasAttempts) this.abort(error);
+  }
+
+  /** Fails the attempts that still wait, and has the handlers undo their work. */
+  abort(reason: DwcpError): void {
+    if (this.#isOver) return;
+    const waiting = this.#end();
+    this.#parts.aborts.add(this.#controller, reason);
+    this.#parts.scheduler.defer(() => {
+      for (const { done } of waiting) done(failed(reason));
+    });
+  }
+
+  /** Nobody would report the result of that handler, and an unknown result is no consent. */
+  unregistered(registration: Registration): void {
+    if (this.#pending.has(registration)) this.#refuse('eachVm ended while prepare was running');
+  }
+
+  /** A VM that was accepted may be running, or may still arrive under the next node. */
+  nodeStopped(reason: DwcpError): void {
+    this.#end();
+    if (!this.#wasAccepted) this.#controller.abort(reason);
+  }
+
+  #end(): readonly Attempt[] {
+    this.#isOver = true;
+    for (const timer of this.#pending.values()) this.#parts.scheduler.cancelTimer(timer);
+    this.#pending.clear();
+    return this.#takeWaiting();
+  }
+
+  #takeWaiting(): readonly Attempt[] {
+    const waiting = [...this.#waiting];
+    this.#waiting.clear();
+    this.#parts.scheduler.cancelTimer(`preparing ${this.#parts.id}`);
+    return waiting;
+  }
+
+  /** Also calls the handlers that were registered while the others ran. */
+  #advance(): void {
+    for (const registration of this.#parts.registrations) {
+      if (this.#waiting.size === 0) return;
+      if (registration.prepare && !this.#called.has(registration)) void this.#call(registration);
+    }
+    if (this.#pending.size > 0 || this.#waiting.size === 0) return;
+    this.#wasAccepted = true;
+    for (const { done } of this.#takeWaiting()) done(succeeded(undefined));
+  }
+
+  async #call(registration: Registration): Promise<void> {
+    const { scheduler, id } = this.#parts;
+    const { prepare, prepareTimeoutMs } = registration;
+    const timer = `prepare ${id} ${this.#called.size}`;
+    this.#called.add(registration);
+    this.#pending.set(registration, timer);
+    scheduler.setTimer(timer, prepareTimeoutMs * 1000, () => {
+      if (this.#pending.has(registration))
+        this.#refuse(`prepare did not finish within ${prepareTimeoutMs} ms`);
+    });
+    try {
+      await prepare?.({ vm: this.#vm, from: this.#from, signal: this.#controller.signal });
+    } catch (thrown) {
+      return this.#refuse(textOf(thrown), thrown);
+    }
+    if (!this.#pending.delete(registration)) return;
+    scheduler.cancelTimer(timer);
+    scheduler.defer(() => this.#advance());
+  }
+
+  #refuse(why: string, cause?: unknown): void {
+    this.abort(refusedByProgram(this.#vm, this.#parts.self, why, cause));
+  }
+
+  #reportLater(): void {
+    const { scheduler, id } = this.#parts;
+    scheduler.setTimer(`preparing ${id}`, REPORT_EVERY_US, () => {
+      if (this.#waiting.size > 0) this.#reportLater();
+      for (const { onWait } of this.#waiting) onWait?.();
+    });
+  }
+}
+
+export function notComing(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CANCELLED', `"${vm}" does not come to this host after all`, {
+    hint: 'Its migration or start was cancelled, or has failed.',
+  });
+}

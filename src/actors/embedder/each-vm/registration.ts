@@ -1,0 +1,30 @@
+/** One call of `node.eachVm`, whose options may come from plain JavaScript. */
+import type { EachVmOptions } from '../../../api.ts';
+import { accept, callable, record } from '../../../util/input/form.ts';
+import { whole, word } from '../../../util/input/number.ts';
+import { acceptCallOptions } from '../call-options.ts';
+
+export interface Registration extends EachVmOptions {
+  readonly prepareTimeoutMs: number;
+}
+
+/** Below the 25 s for which a host that takes no reports of progress waits for a start. */
+const PREPARE_TIMEOUT_MS = 20_000;
+/** Other hosts wait an hour for the handlers and the VM's process together. */
+const TIMEOUT = whole({ min: 1, max: 1_800_000 });
+const OPTION = word(['prepare', 'run', 'prepareTimeoutMs', 'signal']);
+
+export function acceptRegistration(options: EachVmOptions): Registration {
+  // A misspelled `prepare` would otherwise let every VM in.
+  for (const name of Object.keys(accept(record, 'the options of eachVm', options)))
+    accept(OPTION, 'an option of eachVm', name);
+  const { prepare, run, prepareTimeoutMs = PREPARE_TIMEOUT_MS, signal } = options;
+  if (prepare !== undefined) accept(callable, 'prepare', prepare);
+  if (run !== undefined) accept(callable, 'run', run);
+  return {
+    prepare: prepare?.bind(options),
+    run: run?.bind(options),
+    prepareTimeoutMs: accept(TIMEOUT, 'prepareTimeoutMs', prepareTimeoutMs),
+    signal: acceptCallOptions({ signal }).signal,
+  };
+}

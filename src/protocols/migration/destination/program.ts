@@ -1,0 +1,14 @@
+/**
+ * Asks the program that embeds dwcp to prepare for the VM, before its process is started or
+ * reopened here. The source still runs the VM then, and sends nothing until it has the reply.
+ */
+import type { DestinationState } from './state.ts';
+import type { OpenIncoming } from './types.ts';
+
+export function openIncoming(state: DestinationState, effect: OpenIncoming): void {
+  state.busy = 'prepareIncoming';
+  if (state.hasAskedProgram || state.options.needsPreparation?.() !== true) return state.emit(effect);
+  state.hasAskedProgram = true;
+  state.awaitsProgram = effect;
+  state.emit({ type: 'askProgram' });
+}

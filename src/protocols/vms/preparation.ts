@@ -1,0 +1,18 @@
+/** The refusal of a VM by the program that embeds dwcp on a host. */
+import { DwcpError } from '../../util/errors.ts';
+
+/** Other hosts recognise the refusal by this text, so it must not change. */
+const HINT = 'Choose another host, or remove the cause on that one.';
+const WHY_LENGTH_MAX = 1_000;
+
+/** It has the code of a failed admission check, after which a drain of any release tries another host. */
+export function refusedByProgram(vm: string, host: string, why: string, cause?: unknown): DwcpError {
+  const text = why.slice(0, WHY_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]+/gu, ' ').trim();
+  const what = `the program on "${host}" refused "${vm}": ${text}`;
+  return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint: HINT, cause });
+}
+
+/** If true, that host has started no process of the VM. */
+export function isRefusedByProgram({ code, hint }: DwcpError): boolean {
+  return code === 'ERR_DWCP_INCOMPATIBLE' && hint === HINT;
+}
