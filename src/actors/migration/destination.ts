@@ -75,8 +75,9 @@ export class DestinationSession {
     this.#end = new OpenEnd(options.arrived);
     this.#shell = new MigrationShell(migrationId, link, options);
     this.#program = new ProgramCall(options);
-    const needsPreparation = this.#program.isNeeded;
-    this.#machine = new DestinationMachine({ migrationId, self: to, from, begin, needsPreparation });
+    const { needsPreparation } = this.#program;
+    const machine = { migrationId, self: to, from, begin, needsPreparation };
+    this.#machine = new DestinationMachine(machine);
     this.#report = new DestinationReport(options, this.#machine);
     this.#step({ type: 'start' }, context);
     // Pass in the VM's current ownership, because the migration's `prepare` entry in the replicated

@@ -11,7 +11,7 @@ export class ProgramCall {
     this.#options = options;
   }
 
-  readonly isNeeded = (): boolean => this.#options.preparations().isNeeded();
+  readonly needsPreparation = (): boolean => this.#options.preparations().isNeeded();
 
   ask<M>(context: ActorContext<M>, toMessage: (input: DestinationInput) => M): void {
     const { preparations, from, begin } = this.#options;

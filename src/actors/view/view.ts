@@ -47,7 +47,8 @@ export class NodeView {
    * The VMs that are slow to start here. A quick start never appears. The pid is null while the
    * embedder prepares for the VM.
    */
-  readonly starting: Map<string, { readonly pid: number | null; readonly facts: VmFacts }> = new Map();
+  readonly starting: Map<string, { readonly pid: number | null; readonly facts: VmFacts }> =
+    new Map();
   /**
    * VMs whose process exited during an outgoing migration. They count as off only once that
    * migration has ended too.

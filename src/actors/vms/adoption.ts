@@ -133,8 +133,9 @@ export class Adoption {
     const step = (input: AdoptInput): void => this.#step(run, input);
     switch (effect.type) {
       case 'prepare':
-        run.endPreparation = view.preparations.prepare({ vm: name, from: null, onWait }, (outcome) =>
-          step({ type: 'prepared', outcome }),
+        run.endPreparation = view.preparations.prepare(
+          { vm: name, from: null, onWait },
+          (outcome) => step({ type: 'prepared', outcome }),
         );
         return;
       case 'propose':

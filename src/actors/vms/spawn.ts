@@ -42,7 +42,12 @@ import type { FencingNews, FencingParts } from './fencing.ts';
 import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
 import { VmListings } from './listings.ts';
-import { type PortAction, type ProcedureNews, type ProcedureParts, procedureActor } from './procedures.ts';
+import {
+  type PortAction,
+  type ProcedureNews,
+  type ProcedureParts,
+  procedureActor,
+} from './procedures.ts';
 import { mayBeSlow, readProof, readRequest } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcesses } from './slow-processes.ts';

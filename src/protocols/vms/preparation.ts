@@ -6,8 +6,16 @@ const HINT = 'Choose another host, or remove the cause on that one.';
 const WHY_LENGTH_MAX = 1_000;
 
 /** It has the code of a failed admission check, after which a drain of any release tries another host. */
-export function refusedByProgram(vm: string, host: string, why: string, cause?: unknown): DwcpError {
-  const text = why.slice(0, WHY_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]+/gu, ' ').trim();
+export function refusedByProgram(
+  vm: string,
+  host: string,
+  why: string,
+  cause?: unknown,
+): DwcpError {
+  const text = why
+    .slice(0, WHY_LENGTH_MAX)
+    .replace(/[\p{Cc}\p{Cs}]+/gu, ' ')
+    .trim();
   const what = `the program on "${host}" refused "${vm}": ${text}`;
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint: HINT, cause });
 }

@@ -21,7 +21,9 @@ export class Follower {
 
   constructor(node: DwcpNode, prepareTimeoutMs?: number) {
     const noteAbort = (what: string, signal: AbortSignal): void =>
-      signal.addEventListener('abort', () => this.notes.push(`${what}: ${signal.reason.code.slice(9)}`));
+      signal.addEventListener('abort', () =>
+        this.notes.push(`${what}: ${signal.reason.code.slice(9)}`),
+      );
     this.end = node.eachVm({
       prepareTimeoutMs,
       prepare: ({ vm, from, signal }) => {
@@ -68,7 +70,8 @@ function withVm(run: EmbedderCase['run']): EmbedderCase['run'] {
 export async function untilSettled(cluster: TestCluster, vm: string, host: string): Promise<void> {
   const isSettled = (node: DwcpNode): boolean =>
     node.owners().some((each) => each.vm === vm && each.owner === host && each.movingTo === null) &&
-    node.guests().some(({ name, migrationId }) => name === vm && migrationId === null) === (node.id === host);
+    node.guests().some(({ name, migrationId }) => name === vm && migrationId === null) ===
+      (node.id === host);
   await until(() => HOSTS.every((each) => isSettled(cluster.node(each))), `${vm} is on ${host}`);
 }
 

@@ -65,7 +65,9 @@ async function runSeed(seed: number): Promise<{ arrivals: number; refusals: numb
     settled: (nodes) =>
       nodes.every((node) => {
         const here = node.guests().filter(({ state }) => state === 'running');
-        return String(here.map(({ name }) => name).sort()) === String([...(runs.get(node) ?? [])].sort());
+        return (
+          String(here.map(({ name }) => name).sort()) === String([...(runs.get(node) ?? [])].sort())
+        );
       }),
   });
   const { violation } = await inOwnTask(() => simulate(scenario, { seed }));
@@ -73,10 +75,19 @@ async function runSeed(seed: number): Promise<{ arrivals: number; refusals: numb
   const { intervals = [] } = cluster?.agents.log ?? {};
   for (const { host, vm, fromUs, toUs } of intervals) {
     const covers = (route: Route): boolean =>
-      route.host === host && route.vm === vm && route.fromUs <= fromUs && route.toUs >= (toUs ?? Infinity);
-    assert.ok(routes.some(covers), `seed ${seed}: ${vm} ran on ${host} from ${fromUs} to ${toUs} without its route`);
+      route.host === host &&
+      route.vm === vm &&
+      route.fromUs <= fromUs &&
+      route.toUs >= (toUs ?? Infinity);
+    assert.ok(
+      routes.some(covers),
+      `seed ${seed}: ${vm} ran on ${host} from ${fromUs} to ${toUs} without its route`,
+    );
   }
-  return { arrivals: new Set(intervals.map(({ instance }) => instance)).size - VMS.length, refusals };
+  return {
+    arrivals: new Set(intervals.map(({ instance }) => instance)).size - VMS.length,
+    refusals,
+  };
 }
 
 test('no VM runs on a host before its prepare has resolved, or after that was undone', async (context) => {

@@ -134,7 +134,13 @@ const cases: readonly EmbedderCase[] = [
         'the fault is reported',
       );
       const usage = { code: 'ERR_DWCP_USAGE' };
-      for (const bad of [null, { prepar: never }, { run: 1 }, { prepareTimeoutMs: 0 }, { signal: 1 }])
+      for (const bad of [
+        null,
+        { prepar: never },
+        { run: 1 },
+        { prepareTimeoutMs: 0 },
+        { signal: 1 },
+      ])
         assert.throws(() => node.eachVm(bad as never), usage);
       for (const bad of [{}, { owner: 'vm' }, { ownerOf: '' }, { ownerOf: 'a', holderOf: 'b' }])
         assert.throws(() => node.actor(probe, bad as never), usage);

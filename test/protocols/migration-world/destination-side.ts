@@ -174,6 +174,9 @@ export class DestinationSide {
         return;
       case 'recheck':
         throw new Error('this world holds no migration');
+      case 'askProgram':
+      case 'abandonProgram':
+        throw new Error('this world has no embedding program');
       case 'abandonStart':
         return effect.slow.abandon?.();
       default:

@@ -41,7 +41,7 @@ test("a failover goes on after a program's refusal, but not after another error 
 
 test('a claim that may resume a frozen copy is proposed only once the program has accepted', () => {
   const claim = (choice: ClaimRequest['choice'], ...inputs: ClaimInput[]): readonly string[] => {
-    const by = { type: 'migrated', migrationId: 'm' } as const;
+    const by = { type: 'migrated', migrationId: 'm', from: 'a' } as const;
     const entry = { ...(new Scene().log.get('v') ?? assert.fail()), by };
     const core = new Claim(
       { vm: 'v', operator: 'ann', from: null, choice, untilUs: 10 },

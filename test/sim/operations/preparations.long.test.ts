@@ -27,7 +27,8 @@ interface Consent {
 function program(site: Site, host: SimHost, consents: Consent[]): Preparations {
   const random = host.random('program');
   const prepare: Preparations['prepare'] = ({ vm }, done) => {
-    const attempts = (): Consent[] => consents.filter((each) => each.host === host.name && each.vm === vm);
+    const attempts = (): Consent[] =>
+      consents.filter((each) => each.host === host.name && each.vm === vm);
     const isHeld = attempts().some(({ toUs }) => toUs === Infinity);
     let consent: Consent | null = null;
     let hasEnded = false;
@@ -66,7 +67,12 @@ test("a copy of a VM first executes while its host's program has accepted it", (
       seen.add(instance);
       const covers = (each: Consent): boolean =>
         each.host === host && each.vm === vm && each.fromUs <= atUs && atUs <= each.toUs;
-      if (!consents.some(covers)) console.log(`seed ${seed}: ${vm} ran on ${host} at ${atUs}`, consents.filter((c) => c.host === host && c.vm === vm && c.fromUs <= atUs).at(-1), String([...(sites[0]?.features??[])]));
+      if (!consents.some(covers))
+        console.log(
+          `seed ${seed}: ${vm} ran on ${host} at ${atUs}`,
+          consents.filter((c) => c.host === host && c.vm === vm && c.fromUs <= atUs).at(-1),
+          String([...(sites[0]?.features ?? [])]),
+        );
     }
     assert.ok(seen.size > 0);
   }

@@ -40,7 +40,8 @@ export class EachVm implements Preparations {
   stop(): void {
     this.#isStopped = true;
     this.#aborts.flush();
-    for (const each of this.#preparations.values()) each.nodeStopped(closed('the node has stopped'));
+    for (const each of this.#preparations.values())
+      each.nodeStopped(closed('the node has stopped'));
     this.#preparations.clear();
     for (const end of this.#ends) end();
   }
@@ -136,7 +137,11 @@ export class EachVm implements Preparations {
 
   #beginStay(vm: string, epoch: number): void {
     const onException: EmbedderParts['onException'] = (error) => this.#onException(error);
-    const stay = new Stay(vm, epoch, { scheduler: this.#scheduler, aborts: this.#aborts, onException });
+    const stay = new Stay(vm, epoch, {
+      scheduler: this.#scheduler,
+      aborts: this.#aborts,
+      onException,
+    });
     this.#stays.set(vm, stay);
     for (const registration of this.#registrations) stay.start(registration);
   }

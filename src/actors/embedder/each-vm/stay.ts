@@ -30,7 +30,9 @@ export function isFrozen({ name, state }: GuestStatus, { view }: HostFacts): boo
   if (state !== 'running' && state !== 'paused') return true;
   return view
     .openMigrations()
-    .some(({ guest, side, phase }) => guest === name && side === 'source' && SWITCHING_OVER.has(phase));
+    .some(
+      ({ guest, side, phase }) => guest === name && side === 'source' && SWITCHING_OVER.has(phase),
+    );
 }
 
 export interface StayParts {

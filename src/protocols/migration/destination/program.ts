@@ -7,7 +7,8 @@ import type { OpenIncoming } from './types.ts';
 
 export function openIncoming(state: DestinationState, effect: OpenIncoming): void {
   state.busy = 'prepareIncoming';
-  if (state.hasAskedProgram || state.options.needsPreparation?.() !== true) return state.emit(effect);
+  if (state.hasAskedProgram || state.options.needsPreparation?.() !== true)
+    return state.emit(effect);
   state.hasAskedProgram = true;
   state.awaitsProgram = effect;
   state.emit({ type: 'askProgram' });
