@@ -3,6 +3,7 @@
  * every seed, and users can generate and shrink them in their own property tests.
  */
 import fc from 'fast-check';
+import { outages } from './outages.ts';
 import { ShrinkingPlans } from './shrinking-plans.ts';
 import type { Workload } from './world/clients.ts';
 import {
@@ -21,8 +22,12 @@ export interface Topology {
 
 /** The bounds within which a fault plan is drawn. */
 export interface PlanShape extends Topology {
-  /** Faults start within this time, and all of them end when it is over. */
+  /** Faults start within this time. */
   readonly durationUs: number;
+  /**
+   * Default: `faultKinds`. A shape without clients is for `simulateCluster`, so its default has clean
+   * stops in place of bit rot, and some of its plans have a long fault or lose a host.
+   */
   readonly kinds?: readonly FaultKind[];
   /** Groups of fault kinds. Every plan contains at least one fault from each group. */
   readonly models?: readonly (readonly FaultKind[])[];
@@ -31,7 +36,7 @@ export interface PlanShape extends Topology {
   readonly faultsMax?: number;
   /** The largest error of a clock's rate. Defaults to that of a bad quartz oscillator, 500 ppm. */
   readonly driftMaxPpm?: number;
-  /** The longest duration of a fault. Defaults to 8 s. */
+  /** The longest duration of a fault. Defaults to 8 s. With it, no plan has a long fault. */
   readonly faultMaxUs?: number;
   /** The largest share of messages that a plan loses. Default 500. */
   readonly lossMaxPermyriad?: number;
@@ -56,6 +61,11 @@ const SHORT_FAULT_MAX_US = 400_000;
 const AIMED: ReadonlySet<FaultKind> = new Set([
   ...(['crash', 'pause', 'suspend', 'partition', 'clog', 'loss', 'disk-stall'] as const),
 ]);
+/** Bit rot is left out: it needs an operator, so such a run could not be required to settle. */
+const CLUSTER_KINDS: readonly FaultKind[] = [
+  ...faultKinds.filter((kind) => kind !== 'disk-bit-rot'),
+  'stop',
+];
 const BURST_APART_US = 3_000;
 /**
  * The spread of a cascade, whose faults hit while the system still recovers from the previous one.
@@ -103,6 +113,11 @@ function networkPlan(lossMaxPermyriad: number): fc.Arbitrary<NetworkPlan> {
 }
 
 function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
+  if (shape.kinds !== undefined || shape.clients > 0) return plansOf(shape, false);
+  return plansOf({ ...shape, kinds: CLUSTER_KINDS }, shape.faultMaxUs === undefined);
+}
+
+function plansOf(shape: PlanShape, hasOutages: boolean): fc.Arbitrary<FaultPlan> {
   const kinds = shape.kinds ?? faultKinds;
   const faultsMax = kinds.length === 0 ? 0 : (shape.faultsMax ?? faultsMaxOf(shape));
   const buggify = fc.constantFrom(0, BUGGIFY_PERMYRIAD).map((sitePermyriad) => ({
@@ -110,6 +125,16 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
     firePermyriad: sitePermyriad,
     disabled: [],
   }));
+  const faultsOn = (hosts: readonly number[]): fc.Arbitrary<readonly Fault[]> => {
+    const short = fc
+      // The kinds are drawn first, because runs with a single kind of fault find other bugs.
+      .subarray([...kinds], { minLength: Math.min(1, kinds.length) })
+      .chain((some) => fc.array(burst(some, shape, hosts), { maxLength: faultsMax, size: 'max' }));
+    const all = hasOutages
+      ? fc.tuple(outages(shape, hosts), short).map(([long, bursts]) => [long, ...bursts])
+      : short;
+    return all.map((bursts) => bursts.flat().slice(0, faultsMax));
+  };
   const plans = faultyHosts(shape).chain((hosts) =>
     record({
       network: networkPlan(shape.lossMaxPermyriad ?? LOSS_MAX_PERMYRIAD),
@@ -118,17 +143,9 @@ function faultPlan(shape: PlanShape): fc.Arbitrary<FaultPlan> {
         latencyMaxUs: fc.integer({ min: 500, max: 20_000 }),
       }),
       buggify,
-      faults: ofEveryModel(
-        fc
-          // The kinds are drawn first, because runs with a single kind of fault find other bugs.
-          .subarray([...kinds], { minLength: Math.min(1, kinds.length) })
-          .chain((some) =>
-            fc.array(burst(some, shape, hosts), { maxLength: faultsMax, size: 'max' }),
-          )
-          .map((bursts) => bursts.flat().slice(0, faultsMax)),
-        shape,
-        hosts,
-      ).map((faults) => [...faults].sort((a, b) => a.atUs - b.atUs)),
+      faults: ofEveryModel(faultsOn(hosts), shape, hosts).map((faults) =>
+        [...faults].sort((a, b) => a.atUs - b.atUs),
+      ),
     }),
   );
   const models = faultsMax === 0 ? [] : (shape.models ?? []);
@@ -291,7 +308,15 @@ export const arbitraries: {
 
 /** Draws the fault plan for a seed. */
 export function drawPlan(seed: number, shape: PlanShape): FaultPlan {
+  return sample(faultPlan(shape), seed);
+}
+
+/** As `drawPlan`, with long faults and lost hosts in addition to the shape's `kinds`. */
+export function drawPlanWithOutages(seed: number, shape: PlanShape): FaultPlan {
+  return sample(plansOf(shape, true), seed);
+}
+
+function sample(plans: fc.Arbitrary<FaultPlan>, seed: number): FaultPlan {
   // fast-check takes 32-bit seeds.
-  const [plan] = fc.sample(faultPlan(shape), { seed: seed | 0, numRuns: 1 });
-  return plan as FaultPlan;
+  return fc.sample(plans, { seed: seed | 0, numRuns: 1 })[0] as FaultPlan;
 }

@@ -63,6 +63,7 @@ export class SimAgents {
   readonly modeChanges: ModeChanges = new ModeChanges({ ...MODE_LIMITS, ...MODE_RULES });
   /** Hosts whose agent has had a disk error since it started. */
   readonly hurt: Set<SimHost> = new Set();
+  readonly powerLosses: Map<SimHost, number> = new Map();
   /** Hosts that a test removes from the cluster. */
   readonly dismissed: Set<string> = new Set();
   /** Hosts whose agent has halted. */

@@ -5,13 +5,17 @@
 import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { Fault } from '../world/fault-plan.ts';
+import type { SimHost } from '../world/host.ts';
 import type { SimAgents } from './agents.ts';
 
 export function handleProcessFaults(agents: SimAgents): void {
   const { faultHandlers } = agents.world;
   faultHandlers.set('reset', (fault) => reset(agents, fault));
   faultHandlers.set('guest-kill', (fault) => killGuest(agents, fault));
-  faultHandlers.set('power-loss', (fault) => losePower(agents, fault));
+  faultHandlers.set('power-loss', (fault) => {
+    if (fault.kind === 'power-loss') losePower(agents, agents.world.hostAt(fault.host));
+    return true;
+  });
 }
 
 function reset({ world, tcp }: SimAgents, fault: Fault): boolean {
@@ -34,14 +38,13 @@ function killGuest(agents: SimAgents, fault: Fault): boolean {
   return true;
 }
 
-function losePower(agents: SimAgents, fault: Fault): boolean {
-  if (fault.kind !== 'power-loss') return false;
-  const host = agents.world.hostAt(fault.host);
+/** Ends what outlives an agent: the host's VMs, and their unflushed writes. */
+export function losePower(agents: SimAgents, host: SimHost): void {
+  agents.powerLosses.set(host, (agents.powerLosses.get(host) ?? 0) + 1);
   storageOf(host).losePower();
   for (const process of agents.guests(host).processes.values()) {
     if (process.isAlive) kill(agents, process);
   }
-  return true;
 }
 
 function kill({ log }: SimAgents, process: GuestProcess): void {

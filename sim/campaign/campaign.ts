@@ -26,6 +26,10 @@ export interface CampaignSummary {
   readonly wallMs: number;
   readonly faults: Readonly<Record<string, number>>;
   readonly sometimes: Readonly<Record<string, number>>;
+  /** How often the embedder's agents got each error code. */
+  readonly errors: Readonly<Record<string, number>>;
+  /** How many seeds had each warning. */
+  readonly warnings: Readonly<Record<string, number>>;
   /** The scenario's coverage probes that no seed hit. Any such probe fails the campaign. */
   readonly missed: readonly string[];
 }
@@ -53,7 +57,7 @@ export async function runCampaign(options: CampaignOptions): Promise<CampaignSum
     options.seeds.length < (scenario.probeSeedsMin ?? CAMPAIGN_SEEDS_MIN)
       ? []
       : (scenario.probes ?? []).filter((label) => (totals.sometimes[label] ?? 0) === 0);
-  const { failed, events, simulatedMs, faults, sometimes } = totals;
+  const { failed, events, simulatedMs, faults, sometimes, errors, warnings } = totals;
   return {
     summary: true,
     scenario: scenario.name,
@@ -65,6 +69,8 @@ export async function runCampaign(options: CampaignOptions): Promise<CampaignSum
     wallMs: Math.round(performance.now() - startedMs),
     faults,
     sometimes,
+    errors,
+    warnings,
     missed,
   };
 }
@@ -91,15 +97,19 @@ class Totals {
   readonly failed: number[] = [];
   readonly faults: Record<string, number> = {};
   readonly sometimes: Record<string, number> = {};
+  readonly errors: Record<string, number> = {};
+  readonly warnings: Record<string, number> = {};
   events = 0;
   simulatedMs = 0;
 
-  add({ seed, ok, events, simulatedMs, faults, sometimes }: SeedReport): void {
+  add({ seed, ok, events, simulatedMs, faults, sometimes, errors, warnings }: SeedReport): void {
     if (!ok) this.failed.push(seed);
     this.events += events;
     this.simulatedMs += simulatedMs;
     addCounts(this.faults, faults);
     addCounts(this.sometimes, sometimes);
+    addCounts(this.errors, errors);
+    addCounts(this.warnings, Object.fromEntries(warnings.map((warning) => [warning, 1])));
   }
 }
 

@@ -15,6 +15,8 @@ export interface SeedReport {
   readonly traceHash: string;
   readonly faults: Readonly<Record<string, number>>;
   readonly sometimes: Readonly<Record<string, number>>;
+  readonly errors: Readonly<Record<string, number>>;
+  readonly warnings: readonly string[];
   readonly violation: Violation | null;
   /** The replay file, if the seed failed. */
   readonly replay: string | null;
@@ -67,6 +69,8 @@ export function reportOf(
     traceHash,
     faults,
     sometimes,
+    errors: result.errors,
+    warnings: result.warnings,
     violation: result.violation,
     replay: null,
     unrecoverable: result.unrecoverable,

@@ -1,15 +1,13 @@
 /** One world of `simulateCluster`: a shipped node on every host, with the embedder's agent on top. */
-import { isGeneratorObject } from 'node:util/types';
-import { isObservable } from 'rxjs';
 import { NodeAssembly } from '../../src/actors/assembly/assembly.ts';
 import type { HostIdentity } from '../../src/actors/assembly/host-identity.ts';
 import type { RunningNode } from '../../src/actors/assembly/running-node.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
 import type { Protocol } from '../../src/actors/protocols.ts';
-import { type DwcpNode, NODE_DEFAULTS, type StartNodeOptions } from '../../src/api.ts';
+import { type DwcpNode, NODE_DEFAULTS } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
-import { DwcpError } from '../../src/util/errors.ts';
+import type { DwcpError } from '../../src/util/errors.ts';
 import { SimAgents } from '../agents/agents.ts';
 import { randomOf } from '../agents/group.ts';
 import { handleProcessFaults } from '../agents/process-faults.ts';
@@ -25,16 +23,19 @@ import { TrueImageRecords } from '../hypervisor/disk/true-records.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Timing } from '../world/scenario.ts';
 import type { World } from '../world/world.ts';
+import { Coverage } from './coverage.ts';
+import { Machines } from './machines.ts';
+import { Observer } from './observer.ts';
+import { isCausedByStop, refuseUnstarted } from './outcomes.ts';
 import { ClusterGuests } from './guests.ts';
 import type { ClusterScenario } from './options.ts';
 import { Requests } from './requests.ts';
 import { Settling } from './settling.ts';
 import { SimStateStore } from './state-store.ts';
 
-/** The fields beyond `ClusterScenario` serve dwcp's own tests. */
-export interface RunOptions extends ClusterScenario {
-  readonly actorsOf?: (host: string) => StartNodeOptions['actors'];
-  readonly onRun?: (run: ClusterRun) => void;
+export interface RunOptions<Fakes = void> extends ClusterScenario<Fakes> {
+  /** Serves dwcp's own tests. */
+  readonly onRun?: (run: ClusterRun<Fakes>) => void;
 }
 
 /** A simulated host has no certificates. */
@@ -43,6 +44,8 @@ const NO_CERTIFICATES: HostIdentity = {
   expiries: () => [],
   reload: () => {},
 };
+/** Any command turns fencing on, and the simulated port runs none. */
+const POWER_SWITCH = { command: ['off', '@HOST@'], hosts: {} };
 const NO_LINK_SAMPLES = { read: () => [], add: () => {} };
 
 interface Started {
@@ -51,16 +54,19 @@ interface Started {
   readonly signal: AbortSignal;
 }
 
-export class ClusterRun implements MigrationWatch {
+export class ClusterRun<Fakes = void> implements MigrationWatch {
   readonly loop: SimEventLoop;
   readonly agents: SimAgents;
+  readonly machines: Machines;
   readonly settling: Settling;
+  readonly coverage: Coverage;
   readonly oneRunner: OneRunner;
   readonly guestWrites: GuestWrites;
   readonly heldCopies: HeldCopies = new HeldCopies();
   readonly imageRecords: TrueImageRecords;
   readonly needlessPause: NeedlessPause | null;
-  readonly #options: RunOptions;
+  readonly #options: RunOptions<Fakes>;
+  readonly #observer: Observer<Fakes>;
   readonly #guests: ClusterGuests;
   readonly #requests: Requests;
   readonly #stateStores: readonly SimStateStore[];
@@ -70,12 +76,13 @@ export class ClusterRun implements MigrationWatch {
   readonly #busy = new Set<SimHost>();
   #isSetUp = false;
 
-  constructor(world: World, options: RunOptions, timing: Timing) {
+  constructor(world: World, options: RunOptions<Fakes>, timing: Timing) {
     this.#options = options;
     const agents = new SimAgents(world, {
       resumeGraceMs: NODE_DEFAULTS.resumeGraceMs,
       protocols: (host) => this.#assemble(host),
-      vms: (host) => this.#guests.vmPorts(host),
+      vms: (host) => this.#guests.vmPorts(host, (target) => this.machines.powerCycle(target)),
+      fencing: options.fencing && { ...options.fencing, ...POWER_SWITCH },
       onStarted: (host, spawned, bulk) => this.#startNode(host, spawned, bulk),
       onExit: (host, error) => this.#exited(host, error),
     });
@@ -91,20 +98,32 @@ export class ClusterRun implements MigrationWatch {
     this.#requests = new Requests(agents, this.heldCopies);
     this.#stateStores = world.hosts.map((host) => new SimStateStore(host));
     handleProcessFaults(agents);
-    for (const host of world.hosts) host.whenCrashed(() => void this.#started.delete(host));
+    this.machines = new Machines(agents, (host) => this.#shutDown(host));
+    this.coverage = new Coverage(world.plan, world.hosts.length, timing);
+    for (const host of world.hosts) {
+      host.whenCrashed(() => void this.#started.delete(host));
+    }
     world.schedule(timing.setUpUs, 'phase', 'agents', null, () => this.#endSetUp());
-    const nodes = (): readonly DwcpNode[] => world.hosts.flatMap((host) => this.node(host) ?? []);
-    this.settling = new Settling({
+    const parts = {
+      machines: this.machines,
+      loop: () => this.loop,
+      nodes: (): readonly DwcpNode[] => world.hosts.flatMap((host) => this.node(host) ?? []),
+    };
+    const observer = new Observer(options, { ...parts, world });
+    this.#observer = observer;
+    const { settled } = options;
+    this.settling = new Settling(options, timing, {
+      ...parts,
       agents,
+      observer,
+      coverage: this.coverage,
       requests: this.#requests,
-      nodes,
-      settled: options.settled,
+      settled: settled && (() => settled(parts.nodes(), observer.fakes)),
       haveAgentsReturned: () => this.#busy.size === 0,
-      progressUs: timing.progressUs,
     });
     options.onRun?.(this);
     // Last, because it changes global state that only its disposal restores.
-    this.loop = new SimEventLoop(world);
+    this.loop = new SimEventLoop(world, (error) => this.#endsWithProcess(error));
   }
 
   /** Null while the host is down or starting, and after its node was stopped. */
@@ -118,7 +137,8 @@ export class ClusterRun implements MigrationWatch {
   }
 
   #assemble(host: SimHost): readonly Protocol[] {
-    const actors = this.#options.actorsOf?.(host.name) ?? this.#options.actors ?? [];
+    const given = this.#options.actors;
+    const actors = (typeof given === 'function' ? given(host.name, this.#observer.fakes) : given) ?? [];
     const assembly = new NodeAssembly(
       { id: host.name, peers: this.agents.peersOf(host), dataDir: `/data/${host.name}`, actors },
       {
@@ -134,6 +154,7 @@ export class ClusterRun implements MigrationWatch {
   #startNode(host: SimHost, spawned: SpawnedNode, bulk: BulkTransport): void {
     const assembly = this.#assemblies.get(host) as NodeAssembly;
     const stopping = new AbortController();
+    const { incarnation } = host;
     this.#requests.watch(host, spawned);
     this.#guests.started(host, spawned);
     const node = assembly.start(spawned, {
@@ -143,6 +164,12 @@ export class ClusterRun implements MigrationWatch {
       substituteGuest: (handle) => this.#guests.substitute(host, handle),
       onException: (error) => {
         if (this.#options.tolerateExceptions !== true) this.loop.fail('exception', error);
+      },
+      callWatcher: {
+        begun: this.#observer.watchCalls(host),
+        failed: (error) => {
+          if (host.incarnation === incarnation) this.coverage.countError(error);
+        },
       },
       onStopping: () => {
         this.settling.stopped(host);
@@ -165,6 +192,7 @@ export class ClusterRun implements MigrationWatch {
     }
     this.#isSetUp = true;
     for (const host of this.#started.keys()) this.#startAgent(host);
+    this.#observer.start();
   }
 
   /** Starts the agent in an event of its host, which makes the host's process its own. */
@@ -175,7 +203,8 @@ export class ClusterRun implements MigrationWatch {
     const run = async (): Promise<void> => {
       try {
         const random = (): number => randomFraction(process);
-        refuseUnstarted(await this.#options.agent(node, { sleep, random, signal }));
+        const context = { sleep, random, signal, fakes: this.#observer.fakes };
+        refuseUnstarted('agent', await this.#options.agent(node, context));
       } catch (error) {
         if (!(signal.aborted && isCausedByStop(error))) this.loop.fail('agent', error);
       }
@@ -183,6 +212,26 @@ export class ClusterRun implements MigrationWatch {
     };
     this.#busy.add(host);
     host.after(0, 'agent', () => void run());
+  }
+
+  /** Does what an agent does on SIGTERM. The returned function tells whether its process would exit. */
+  #shutDown(host: SimHost): () => boolean {
+    const started = this.#started.get(host);
+    if (started === undefined) return () => true;
+    let hasStopped = false;
+    const stop = async (): Promise<void> => {
+      await started.node.stop();
+      hasStopped = true;
+    };
+    host.after(0, 'SIGTERM', () => void stop());
+    const hasTimer = (): boolean =>
+      this.loop.timers.pending().some(({ process }) => process.name === host.name);
+    return () => hasStopped && !this.#busy.has(host) && !hasTimer();
+  }
+
+  /** A process that is told to stop may end at the first call that fails for that reason. */
+  #endsWithProcess(error: unknown): boolean {
+    return this.machines.down('stopping').length > 0 && isCausedByStop(error);
   }
 
   /** Acts as the service manager of an agent whose node has halted or could not start. */
@@ -195,20 +244,7 @@ export class ClusterRun implements MigrationWatch {
     started?.node.halt(error);
     if (error.code === 'ERR_DWCP_CORRUPT') this.settling.damaged(host, error);
     if (isRemoved && error.code === 'ERR_DWCP_CONFIG') this.settling.stopped(host);
-    else if (mayRestart) host.after(0, 'exited', () => agents.restart(host));
+    else if (mayRestart) host.after(0, 'exited', () => this.machines.restart(host));
     else agents.world.violate('owner-halted', `${host.name}: ${error.message}`);
   }
-}
-
-/** These do nothing until they are used, so the run would pass without the agent's code. */
-function refuseUnstarted(result: unknown): void {
-  if (typeof result !== 'function' && !isGeneratorObject(result) && !isObservable(result)) return;
-  const what = 'the agent returned a function, a generator or an Observable, which nothing runs';
-  throw new DwcpError('ERR_DWCP_USAGE', `${what}: call, iterate or subscribe to it in the agent`);
-}
-
-function isCausedByStop(error: unknown): boolean {
-  if (error instanceof DwcpError)
-    return ['ERR_DWCP_CLOSED', 'ERR_DWCP_CANCELLED'].includes(error.code);
-  return error instanceof Error && error.name === 'AbortError';
 }

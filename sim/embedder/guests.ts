@@ -3,7 +3,7 @@ import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { DomainHandle } from '../../src/ports/domains.ts';
 import type { Guest, GuestHandle } from '../../src/ports/hypervisor.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
-import { type Completion, DwcpError, failed } from '../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { bootGuest } from '../agents/boot-guest.ts';
@@ -11,6 +11,7 @@ import { NO_VM_PORTS } from '../agents/no-vm-ports.ts';
 import type { SimHost } from '../world/host.ts';
 
 const PAGE_COUNT = 16;
+const FENCING_US = 500_000;
 const UNRECORDED = 'its agent ended before it had recorded it';
 
 export class ClusterGuests {
@@ -61,9 +62,22 @@ export class ClusterGuests {
     return { kind: 'memory', name, check, open };
   }
 
-  vmPorts(host: SimHost): VmPorts {
+  vmPorts(host: SimHost, powerCycle: (target: SimHost) => void): VmPorts {
     return {
       ...NO_VM_PORTS,
+      bootId: String(this.#agents.powerLosses.get(host) ?? 0),
+      fence: (target, done) => {
+        const command = host.after(FENCING_US, 'fencing', () => {
+          powerCycle(host.world.hostNamed(target));
+          done(succeeded(undefined));
+        });
+        return () => {
+          if (command.cancelled || command.atUs <= host.world.nowUs) return;
+          command.cancelled = true;
+          const error = new DwcpError('ERR_DWCP_FENCING', 'the fencing command was killed');
+          host.after(0, 'fencing', () => done(failed(error)));
+        };
+      },
       check: (vm, { kind }) => (kind === 'memory' ? null : unsupported(vm)),
       open: (vm, { kind }, done) =>
         kind === 'memory' ? this.#boot(host, vm, done) : done(failed(unsupported(vm))),

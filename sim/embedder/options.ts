@@ -1,46 +1,95 @@
 /** The options of `simulateCluster`, and their validation. */
+import { FENCING } from '../../src/actors/options/vm-settings.ts';
 import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept, callable, type Form, listOf, record } from '../../src/util/input/form.ts';
 import { guestName } from '../../src/util/input/name.ts';
-import { whole, word } from '../../src/util/input/number.ts';
+import type { Fencing } from '../../src/ports/vms.ts';
+import { flag, whole, word } from '../../src/util/input/number.ts';
 import { checkFaults } from '../replay.ts';
 import type { FaultPlan } from '../world/fault-plan.ts';
 import type { Timing } from '../world/scenario.ts';
 
 /** A cluster and the embedder's code. `dwcp sim` runs a module that exports one as `scenario`. */
-export interface ClusterScenario {
+export interface ClusterScenario<Fakes = void> {
   /** How many hosts, `host-0` and on. All are voters. */
   readonly hosts: number;
   /** By host, the names of the VMs that run there before any agent starts. */
   readonly guests?: Readonly<Record<string, readonly string[]>> | undefined;
-  /** The actors of every node, as for `startNode`. */
-  readonly actors?: StartNodeOptions['actors'];
-  /** Runs on each host, and starts again with a new node after each crash. It may return. */
-  readonly agent: (node: DwcpNode, context: AgentContext) => unknown;
+  /**
+   * Makes the fakes of one run: whatever outlives an agent, such as a kernel or a router. It runs
+   * before any host starts, and must be synchronous.
+   */
+  readonly setUp?: ((cluster: SimulatedCluster) => Fakes) | undefined;
+  /** The actors of every node, as for `startNode`. A function is called at each start of a node. */
+  readonly actors?:
+    | StartNodeOptions['actors']
+    | ((host: string, fakes: Fakes) => StartNodeOptions['actors']);
+  /** Runs on each host, and again with a new node after each crash or stop. It may return. */
+  readonly agent: (node: DwcpNode, context: SimulatedContext<Fakes>) => unknown;
+  /**
+   * Runs beside the hosts from the start of the faults, and no fault hits it. It must return at some
+   * time after `cluster.signal` is aborted, and the time to settle begins then.
+   */
+  readonly operator?: ((cluster: SimulatedCluster, fakes: Fakes) => unknown) | undefined;
+  /**
+   * A safety rule, which fails the run by throwing or by returning false. It is checked after every
+   * step of the agents, also during the faults. An `async` one is checked ten times a second.
+   */
+  readonly invariant?: ((nodes: readonly DwcpNode[], fakes: Fakes) => unknown) | undefined;
   /**
    * Must return true at some time after the faults have ended. It gets the running nodes, in the
    * order of their hosts. An exception counts as false, and the last one is reported. Without it, the
-   * run goes on until every agent has returned or the time to settle is over.
+   * run goes on while an agent or a timer is pending, until the time to settle is over.
    */
-  readonly settled?: ((nodes: readonly DwcpNode[]) => boolean | Promise<boolean>) | undefined;
+  readonly settled?:
+    | ((nodes: readonly DwcpNode[], fakes: Fakes) => boolean | Promise<boolean>)
+    | undefined;
+  /**
+   * Requires `settled` to become true while a host is lost. By default the goal may need that host,
+   * so it is brought back if the others do not settle without it.
+   */
+  readonly survivesHostLoss?: boolean | undefined;
+  /** Lets the nodes power off a dead host and restart its defined VMs. No command is run. */
+  readonly fencing?: StartNodeOptions['fencing'];
   /** Lets a run pass although an actor, a stream handler or a subscriber threw. Default false. */
   readonly tolerateExceptions?: boolean | undefined;
   /**
    * Defaults: 2 s to set up, at least 5 s of faults and until a given plan ends, and then at most
-   * 30 s to settle.
+   * 30 s to settle. A long fault adds its length to both of the last two.
    */
   readonly timing?: Partial<Timing> | undefined;
 }
 
 /** A cluster, and the seed and faults of one run. */
-export interface ClusterOptions extends ClusterScenario {
+export interface ClusterOptions<Fakes = void> extends ClusterScenario<Fakes> {
   readonly seed: number;
   /** Default: drawn from the seed, without faults that kill a VM or damage a disk. */
   readonly plan?: FaultPlan | undefined;
 }
 
-/** What an agent gets besides its node. */
+/** The hosts of a run, for its operator and its fakes. */
+export interface SimulatedCluster {
+  /** The running nodes, in the order of their hosts. */
+  nodes(): readonly DwcpNode[];
+  /** Powers a host off, which ends its VMs. It stays off until `restart`. */
+  kill(host: string): void;
+  /**
+   * Stops a host's agent cleanly and starts it again, or powers a killed host on. Resolves once its
+   * new node runs, or at once if a fault has lost that host.
+   */
+  restart(host: string): Promise<void>;
+  /** Aborted when the faults have ended. */
+  readonly signal: AbortSignal;
+}
+
+/** What a simulated agent gets besides its node. */
+export interface SimulatedContext<Fakes = void> extends AgentContext {
+  /** What `setUp` returned. */
+  readonly fakes: Fakes;
+}
+
+/** The part of an agent's context that a real host can supply too. */
 export interface AgentContext {
   /** Waits on the host's clock, as `setTimeout` does in a simulation. */
   readonly sleep: (ms: number) => Promise<void>;
@@ -53,6 +102,7 @@ export interface AgentContext {
 const OPTION = word([
   ...['hosts', 'seed', 'plan', 'guests', 'actors'],
   ...['agent', 'settled', 'tolerateExceptions', 'timing'],
+  ...['setUp', 'operator', 'invariant', 'survivesHostLoss', 'fencing'],
 ]);
 const HOSTS = whole({ min: 1, max: 64 });
 const SEED = whole({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER });
@@ -65,7 +115,7 @@ const PLAN: Form<unknown> = {
   },
 };
 
-export function checkOptions(options: ClusterOptions): void {
+export function checkOptions<Fakes>(options: ClusterOptions<Fakes>): void {
   accept(record, 'the options', options);
   checkOptionNames(options);
   accept(SEED, 'seed', options.seed);
@@ -78,10 +128,18 @@ export function checkOptionNames(options: object): void {
   for (const name of Object.keys(options)) accept(OPTION, 'the name of an option', name);
 }
 
-export function checkScenario({ hosts, agent, settled, guests, timing }: ClusterScenario): void {
+export function checkScenario<Fakes>(scenario: ClusterScenario<Fakes>): void {
+  const { hosts, agent, guests, timing, fencing, survivesHostLoss } = scenario;
   accept(HOSTS, 'hosts', hosts);
   accept(callable, 'agent', agent);
-  if (settled !== undefined) accept(callable, 'settled', settled);
+  for (const name of ['setUp', 'operator', 'invariant', 'settled'] as const) {
+    if (scenario[name] !== undefined) accept(callable, name, scenario[name]);
+  }
+  if (survivesHostLoss !== undefined) accept(flag, 'survivesHostLoss', survivesHostLoss);
+  for (const [name, value] of Object.entries(accept(record, 'fencing', fencing ?? {}))) {
+    const known = accept(word(Object.keys(FENCING) as (keyof Fencing)[]), 'a key of fencing', name);
+    if (value !== undefined) accept<unknown>(FENCING[known], `fencing.${name}`, value);
+  }
   for (const [phase, us] of Object.entries(accept(record, 'timing', timing ?? {}))) {
     accept(word(['setUpUs', 'chaosUs', 'progressUs']), 'a key of timing', phase);
     accept(DURATION, `timing.${phase}`, us);
@@ -89,8 +147,12 @@ export function checkScenario({ hosts, agent, settled, guests, timing }: Cluster
   checkGuests(guests ?? {}, hosts);
 }
 
+export function hostName(hosts: number): Form<string> {
+  return word(Array.from({ length: hosts }, (_, index) => `host-${index}`));
+}
+
 function checkGuests(guests: unknown, hosts: number): void {
-  const host = word(Array.from({ length: hosts }, (_, index) => `host-${index}`));
+  const host = hostName(hosts);
   const names = Object.entries(accept(record, 'guests', guests)).flatMap(([name, vms]) => {
     accept(host, 'a host in guests', name);
     return accept(listOf(guestName), `guests.${name}`, vms);

@@ -1,5 +1,6 @@
 /** Turns the embedder's cluster into a scenario, so that replays, shrinking and the viewer apply. */
 import { EmbedderServices } from '../../src/actors/embedder/services.ts';
+import { drawPlanWithOutages } from '../arbitraries.ts';
 import { migrationCheckers } from '../checkers/migration.ts';
 import { nodeState } from '../viewer/node-state.ts';
 import type { FaultKind, FaultPlan } from '../world/fault-plan.ts';
@@ -14,18 +15,19 @@ const CHAOS_MIN_US = 5 * SECOND_US;
 
 /** After these faults, every VM still runs and every disk is intact. */
 const FAULTS: readonly FaultKind[] = [
-  ...(['crash', 'pause', 'clock', 'disk-stall'] as const),
+  ...(['crash', 'stop', 'pause', 'clock', 'disk-stall'] as const),
   ...(['partition', 'clog', 'loss', 'slow', 'reset', 'damage'] as const),
 ];
 
-export function clusterScenario(
-  options: RunOptions & { readonly plan?: FaultPlan | undefined },
+export function clusterScenario<Fakes = void>(
+  options: RunOptions<Fakes> & { readonly plan?: FaultPlan | undefined },
 ): AsyncScenario {
   checkScenario(options);
   // Throws for an invalid actor, as `startNode` does.
-  new EmbedderServices({ id: 'host-0', actors: options.actors ?? [] });
-  const runs = new WeakMap<World, ClusterRun>();
-  const runOf = (world: World): ClusterRun => runs.get(world) as ClusterRun;
+  const { actors = [] } = options;
+  if (typeof actors !== 'function') new EmbedderServices({ id: 'host-0', actors });
+  const runs = new WeakMap<World, ClusterRun<Fakes>>();
+  const runOf = (world: World): ClusterRun<Fakes> => runs.get(world) as ClusterRun<Fakes>;
   const chaosUs = Math.max(CHAOS_MIN_US, ...(options.plan?.faults.map(endUs) ?? []));
   return {
     name: 'simulateCluster',
@@ -38,17 +40,21 @@ export function clusterScenario(
       runs.set(world, run);
       return run.loop;
     },
-    boot: (host) => runOf(host.world).agents.boot(host),
+    boot: (host) => runOf(host.world).machines.boot(host),
     focus: (world) => runOf(world).leader()?.index ?? null,
     checkers: migrationCheckers(runOf),
-    progressed: ({ world }) => runOf(world).settling.isOver(),
-    unrecoverable: ({ world }) => runOf(world).settling.verdict(),
+    drawPlan: drawPlanWithOutages,
+    settle: (world, extraUs) => runOf(world).settling.settle(extraUs),
+    coverage: (world) => {
+      const { errors, warnings } = runOf(world).coverage;
+      return { errors, warnings };
+    },
     stateOf: (host) => nodeState(runOf(host.world).agents.node(host)),
     finalState: ({ world }) => runOf(world).agents.log.intervals,
   };
 }
 
-/** A clock's drift lasts for up to a minute, which is not worth waiting for. */
-function endUs({ kind, atUs, forUs }: FaultPlan['faults'][number]): number {
-  return atUs + (kind === 'clock' ? SECOND_US : forUs);
+/** A clock's drift lasts for up to a minute, which is not worth waiting for. A long fault goes on anyway. */
+function endUs({ kind, atUs, forUs, long }: FaultPlan['faults'][number]): number {
+  return atUs + (kind === 'clock' || long === true ? SECOND_US : forUs);
 }

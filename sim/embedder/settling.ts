@@ -1,53 +1,60 @@
 /**
- * Decides when a healed cluster has settled: every node is back, every VM runs under its agent, and
- * the embedder's own condition holds.
+ * Ends a run after its faults: waits for the operator, then for dwcp to come to rest and for the
+ * embedder's own condition, and fails the run if they do not come in time.
  */
 import { inspect } from 'node:util';
-import { askedId } from '../../src/actors/ids.ts';
-import type { NodeView } from '../../src/actors/view/view.ts';
-import type { DwcpNode } from '../../src/api.ts';
+import { NO_FENCING } from '../../src/ports/vms.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
-import type { SimAgents } from '../agents/agents.ts';
-import { lostVms, type SettledView, unsettled } from '../checkers/settled.ts';
-import type { GuestProcess } from '../hypervisor/guest-process.ts';
+import type { SimEventLoop } from '../event-loop/event-loop.ts';
+import type { PendingTimer } from '../event-loop/timers.ts';
 import type { SimHost } from '../world/host.ts';
+import type { Timing } from '../world/scenario.ts';
+import type { World } from '../world/world.ts';
+import type { Coverage } from './coverage.ts';
+import type { Observer } from './observer.ts';
 import type { ClusterScenario } from './options.ts';
-import type { Requests } from './requests.ts';
+import { Rest, type RestParts } from './rest.ts';
 
+const SECOND_US = 1_000_000;
 const LOOK_EVERY_US = 100_000;
+/** How long a run waits for its operator, or for a timer's first tick. */
+const WAIT_MAX_US = 600 * SECOND_US;
+/** The timers of actors are not visible here, so actors get this long to use them. */
+const ACTORS_US = 30 * SECOND_US;
 
-interface SettlingParts {
-  readonly agents: SimAgents;
-  readonly requests: Requests;
-  readonly nodes: () => readonly DwcpNode[];
-  readonly settled: ClusterScenario['settled'];
+type Settings = Pick<ClusterScenario, 'survivesHostLoss' | 'fencing'> & {
+  readonly actors?: unknown;
+  readonly invariant?: unknown;
+};
+
+interface SettlingParts extends RestParts {
+  readonly observer: Pick<Observer<never>, 'faultsEnded' | 'isOperatorBusy' | 'hasInvariantHeld'>;
+  readonly coverage: Coverage;
+  readonly loop: () => SimEventLoop;
+  readonly settled: (() => boolean | Promise<boolean>) | undefined;
   readonly haveAgentsReturned: () => boolean;
-  readonly progressUs: number;
 }
 
 export class Settling {
+  readonly #settings: Settings;
+  readonly #timing: Timing;
   readonly #parts: SettlingParts;
-  /** The hosts whose node was stopped on purpose. */
-  readonly #stopped = new Set<SimHost>();
-  /** The migrations that began before the faults ended. Null until then. */
-  #oldMigrations: ReadonlySet<string> | null = null;
-  #isOver = false;
-  #deadlineUs = Number.POSITIVE_INFINITY;
-  /** The cluster has come to rest, and the run goes on only to let the agents finish. */
-  #isWaitingForAgents = false;
+  readonly #world: World;
+  readonly #rest: Rest;
   #problem = { checker: 'progress', message: '', cause: undefined as unknown };
   /** Describes the first data directory that a fault has made unusable. */
   #damage: string | null = null;
 
-  constructor(parts: SettlingParts) {
+  constructor(settings: Settings, timing: Timing, parts: SettlingParts) {
+    this.#settings = settings;
+    this.#timing = timing;
     this.#parts = parts;
-    for (const host of parts.agents.world.hosts) {
-      host.whenCrashed(() => void this.#stopped.delete(host));
-    }
+    this.#world = parts.agents.world;
+    this.#rest = new Rest(parts);
   }
 
   stopped(host: SimHost): void {
-    this.#stopped.add(host);
+    this.#rest.stopped(host);
   }
 
   /** A node has refused its data directory. That is expected only after a fault has damaged it. */
@@ -57,67 +64,110 @@ export class Settling {
     this.#damage ??= `${host.name}: ${error.message}`;
   }
 
-  /** The first call means that the faults have ended. */
-  isOver(): boolean {
-    if (this.#oldMigrations === null) this.#healed();
-    const isTimeUp = this.#parts.agents.world.nowUs + LOOK_EVERY_US >= this.#deadlineUs;
-    return this.#isOver || (this.#isWaitingForAgents && isTimeUp);
-  }
-
-  /** For a run that did not settle: returns why it could not, or else fails it. */
-  verdict(): string | null {
-    const excuse = this.#damage ?? this.#awaitedClaim();
-    if (excuse !== null) return excuse;
-    const { checker, message, cause } = this.#problem;
-    const lost = lostVms(this.#view());
-    const details = cause === undefined ? null : new Error(message, { cause });
-    this.#parts.agents.world.violate(
-      checker,
-      [`after the faults ended, ${message}`, ...lost].join('; lost '),
-      details,
+  /** Returns why the run could not settle, if that is no failure. */
+  settle(extraUs: number): string | null {
+    const limitUs = this.#timing.progressUs + extraUs;
+    this.#world.schedule(this.#world.nowUs, 'phase', 'faults ended', null, () =>
+      this.#parts.observer.faultsEnded(),
     );
-    return null;
+    this.#awaitOperator(limitUs);
+    this.#rest.faultsEnded();
+    const isSettled = this.#settlesWithoutLostHosts() || this.#awaitGoal(limitUs);
+    if (isSettled && this.#parts.settled === undefined) this.#letAgentsFinish();
+    if (this.#world.violation !== null) return null;
+    this.#warnOfUntested();
+    return isSettled ? null : this.#verdict();
   }
 
-  #healed(): void {
-    this.#oldMigrations = new Set(this.#parts.requests.migrations);
-    this.#deadlineUs = this.#parts.agents.world.nowUs + this.#parts.progressUs;
-    this.#lookLater();
+  #awaitOperator(limitUs: number): void {
+    const { observer } = this.#parts;
+    const hasReturned = (): boolean => !observer.isOperatorBusy;
+    if (hasReturned() || this.#await(limitUs, hasReturned)) return;
+    if (this.#mayNeedLostHost()) this.#bringBackLostHosts();
+    if (this.#await(WAIT_MAX_US, hasReturned)) return;
+    const what = 'the operator did not return within ten minutes after the faults ended';
+    this.#world.violate('operator', `${what}: end its loops when cluster.signal is aborted`);
   }
 
-  #lookLater(): void {
-    const { world } = this.#parts.agents;
-    world.schedule(
-      world.nowUs + LOOK_EVERY_US,
-      'settled?',
-      'observer',
-      null,
-      () => void this.#look(),
-    );
+  /** The delay of fencing, if a host is away. */
+  #failoverUs(): number {
+    const { fencing } = this.#settings;
+    if (fencing === undefined || this.#parts.machines.down('lost', 'killed').length === 0) return 0;
+    return 1_000 * (fencing.afterMs ?? NO_FENCING.afterMs);
   }
 
-  async #look(): Promise<void> {
-    const { agents } = this.#parts;
-    // The error of a failed disk asks the operator to restart the agent.
-    for (const host of agents.hurt) agents.restart(host);
-    const stuck = this.#missingNode() ?? unsettled(this.#view());
-    if (stuck !== null) this.#problem = { checker: 'progress', message: stuck, cause: undefined };
-    else this.#isOver = await this.#askEmbedder();
-    if (!this.#isOver) this.#lookLater();
+  /** If the goal may need a lost host, tries without it first, and otherwise brings it back. */
+  #settlesWithoutLostHosts(): boolean {
+    if (!this.#mayNeedLostHost()) return false;
+    if (this.#awaitGoal(this.#timing.progressUs)) return true;
+    this.#bringBackLostHosts();
+    return false;
   }
 
-  async #askEmbedder(): Promise<boolean> {
-    const { nodes, settled, haveAgentsReturned } = this.#parts;
-    if (settled === undefined) {
-      this.#isWaitingForAgents = true;
-      return haveAgentsReturned();
-    }
+  #mayNeedLostHost(): boolean {
+    const mustDoWithout = this.#settings.survivesHostLoss === true && this.#rest.hasQuorum();
+    return !mustDoWithout && this.#parts.machines.down('lost').length > 0;
+  }
+
+  #bringBackLostHosts(): void {
+    const { machines } = this.#parts;
+    this.#world.sometimes('a lost host had to be brought back');
+    this.#world.schedule(this.#world.nowUs, 'heal', 'host-loss', null, () => machines.end('lost'));
+  }
+
+  #awaitGoal(limitUs: number): boolean {
+    const { machines, settled, haveAgentsReturned } = this.#parts;
+    return this.#await(limitUs + this.#failoverUs(), () => {
+      const stuck = this.#rest.problem();
+      if (stuck !== null) this.#problem = { checker: 'progress', message: stuck, cause: undefined };
+      if (stuck !== null) return false;
+      if (settled !== undefined) return this.#ask(settled);
+      // Without `settled`, the goal is that every agent gets its chance to return.
+      const isHostOwed = this.#settings.survivesHostLoss !== true && !haveAgentsReturned();
+      return !isHostOwed || machines.down('lost').length === 0;
+    });
+  }
+
+  /** Goes on while a real process would: as long as an agent or one of its timers is pending. */
+  #letAgentsFinish(): void {
+    const { haveAgentsReturned } = this.#parts;
+    const quietUs = this.#world.nowUs + (this.#settings.actors === undefined ? 0 : ACTORS_US);
+    const isIdle = (): boolean =>
+      haveAgentsReturned() && this.#timers().length === 0 && this.#world.nowUs >= quietUs;
+    if (isIdle() || this.#await(this.#timing.progressUs, isIdle)) return;
+    const dueUs = this.#slowTimers().flatMap(({ leftUs }) => (leftUs < WAIT_MAX_US ? leftUs : []));
+    if (dueUs.length > 0) this.#await(Math.max(...dueUs) + SECOND_US, isIdle);
+  }
+
+  /** Runs the world until `isDone` holds at one of the regular looks, or for `limitUs`. */
+  #await(limitUs: number, isDone: () => boolean | Promise<boolean>): boolean {
+    const world = this.#world;
+    const { agents, machines } = this.#parts;
+    let phase: 'looking' | 'done' | 'late' = 'looking';
+    const look = async (): Promise<void> => {
+      if (phase !== 'looking') return;
+      // The error of a failed disk asks the operator to restart the agent.
+      for (const host of agents.hurt) machines.restart(host);
+      if ((await isDone()) && phase === 'looking') phase = 'done';
+      else lookLater();
+    };
+    const lookLater = (): void => {
+      world.schedule(world.nowUs + LOOK_EVERY_US, 'settled?', 'observer', null, () => void look());
+    };
+    const hasEnded = (): boolean => phase === 'done';
+    lookLater();
+    world.run(world.nowUs + limitUs, hasEnded);
+    if (!hasEnded()) phase = 'late';
+    return hasEnded();
+  }
+
+  async #ask(settled: () => boolean | Promise<boolean>): Promise<boolean> {
     const note = (message: string, cause?: unknown): void => {
       this.#problem = { checker: 'settled', message, cause };
     };
     if (this.#problem.checker !== 'settled') note('settled(nodes) never answered');
     try {
-      const answer: unknown = await settled(nodes());
+      const answer: unknown = await settled();
       if (answer === true) return true;
       const instead =
         answer === false ? '' : `: it must return a boolean, not ${inspect(answer, { depth: -1 })}`;
@@ -131,54 +181,46 @@ export class Settling {
     return false;
   }
 
-  #missingNode(): string | null {
-    const { agents, nodes } = this.#parts;
-    const expected = agents.world.hosts.filter((host) => !this.#stopped.has(host));
-    const down = expected.find((host) => agents.node(host) === null);
-    if (down !== undefined) return `the node of ${down.name} did not start`;
-    // The stopped nodes may have taken the quorum with them.
-    if (this.#stopped.size > 0) return null;
-    const leaderless = nodes().find((node) => node.group().leader === null);
-    return leaderless === undefined ? null : `${leaderless.id} has no leader`;
-  }
-
-  /** If a fault kills the destination after the commit, only an operator may resume the source. */
-  #awaitedClaim(): string | null {
-    const { agents } = this.#parts;
-    for (const [vm, { lostBecause, runner }] of agents.log.vms) {
-      if (lostBecause === null || runner !== null) continue;
-      const isUndecided = ({ host }: GuestProcess): boolean =>
-        this.#viewOf(host)?.guests.get(vm)?.state === 'outcomeUnknown';
-      if (agents.processesOf(vm).some(isUndecided)) return `${vm} needs a claim: ${lostBecause}`;
+  /** For a run that did not settle: returns why it could not, or else fails it. */
+  #verdict(): string | null {
+    const { coverage, machines } = this.#parts;
+    const excuse = this.#damage ?? this.#rest.awaitedClaim();
+    if (excuse !== null) {
+      coverage.warn('only safety was checked, because a fault left work that needs an operator');
+      return excuse;
     }
+    const { checker, message, cause } = this.#problem;
+    const away = machines.down('lost', 'killed').map(({ name }) => name);
+    const without = away.length === 0 ? '' : `, without ${away.join(' and ')}`;
+    this.#world.violate(
+      checker,
+      [`after the faults ended${without}, ${message}`, ...this.#rest.lostVms()].join('; lost '),
+      cause === undefined ? null : new Error(message, { cause }),
+    );
     return null;
   }
 
-  /** The VMs that must come to rest. */
-  #view(): SettledView {
-    const { agents, requests } = this.#parts;
-    const isExempt = (vm: string): boolean => requests.stopped.has(vm) || this.#isMoving(vm);
-    return {
-      log: { vms: new Map([...agents.log.vms].filter(([vm]) => !isExempt(vm))) },
-      copies: (vm) => agents.processesOf(vm),
-      isManaged: (host, vm) => {
-        const status = this.#viewOf(host)?.guests.get(vm);
-        return status?.state === 'running' && status.migrationId === null;
-      },
-    };
+  #warnOfUntested(): void {
+    const { coverage, observer } = this.#parts;
+    // A plain `setTimeout` that has not fired is most often the time limit of some call.
+    if (this.#slowTimers().some(({ repeats, isAwaited }) => repeats || isAwaited === true)) {
+      coverage.warn(
+        "an agent's interval or sleep was longer than the whole run, so the code after it did not run: raise timing.chaosUs",
+      );
+    }
+    if (this.#settings.invariant !== undefined && !observer.hasInvariantHeld) {
+      coverage.warn('the invariant never got an answer');
+    }
   }
 
-  /** An agent may migrate forever, so a held migration, or one begun after healing, is in order. */
-  #isMoving(vm: string): boolean {
-    return this.#parts.agents.processesOf(vm).some(({ host }) => {
-      const view = this.#viewOf(host);
-      const id = view?.guests.get(vm)?.migrationId ?? null;
-      return id !== null && (!this.#oldMigrations?.has(askedId(id)) || view?.isHeld(id));
-    });
+  #timers(): readonly PendingTimer[] {
+    const loop = this.#parts.loop();
+    return loop.timers.pending().filter(({ process }) => process !== loop.observer);
   }
 
-  #viewOf(host: string): NodeView | undefined {
-    const { agents } = this.#parts;
-    return agents.node(agents.world.hostNamed(host))?.view;
+  /** The timers that are longer than the agents have run, so that none like them has fired. */
+  #slowTimers(): readonly PendingTimer[] {
+    const ranUs = this.#world.nowUs - this.#timing.setUpUs;
+    return this.#timers().filter(({ delayUs }) => delayUs > ranUs);
   }
 }

@@ -35,12 +35,15 @@ export class SimEventLoop implements Disposable {
   readonly observer: SimProcess;
   readonly timers: SimTimers;
   readonly #world: World;
+  readonly #isExpected: (error: unknown) => boolean;
   readonly #jobs: JobQueue;
   readonly #processes = new Map<SimHost, SimProcess>();
   readonly #undo: readonly (() => void)[];
 
-  constructor(world: World) {
+  /** An error that nothing caught fails the run, unless `isExpected` returns true for it. */
+  constructor(world: World, isExpected: (error: unknown) => boolean) {
     this.#world = world;
+    this.#isExpected = isExpected;
     this.#jobs = new JobQueue(() => this.#violate('endless-loop', ENDLESS_JOBS));
     this.observer = observerProcess(world);
     const current = (): SimProcess => this.#current();
@@ -66,7 +69,7 @@ export class SimEventLoop implements Disposable {
       allowOutput(process.stdout),
       allowOutput(process.stderr),
       confineListeners(),
-      takeRejections((reason) => this.fail('unhandled-rejection', reason)),
+      takeRejections((reason) => this.#escaped('unhandled-rejection', reason)),
       watchRealIo((kind) => this.#startedRealIo(kind)),
     ];
     world.perform = (event) => this.#perform(event);
@@ -78,6 +81,17 @@ export class SimEventLoop implements Disposable {
     const started = hostProcess(host);
     this.#processes.set(host, started);
     return started;
+  }
+
+  /** True while the test's own code runs, and not that of a host. */
+  isObserving(): boolean {
+    return running.getStore() === this.observer;
+  }
+
+  /** Runs the test's own code between two events. */
+  observe(code: () => void): void {
+    running.run(this.observer, code);
+    this.#jobs.drain();
   }
 
   /** Fails the run because the current process threw `error`. */
@@ -110,8 +124,12 @@ export class SimEventLoop implements Disposable {
     try {
       callback();
     } catch (error) {
-      this.fail('uncaught', error);
+      this.#escaped('uncaught', error);
     }
+  }
+
+  #escaped(checker: string, error: unknown): void {
+    if (!this.#isExpected(error)) this.fail(checker, error);
   }
 
   /** Wraps `nextTick` or `queueMicrotask`, so that an exception fails the run and not the process. */

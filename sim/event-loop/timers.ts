@@ -13,6 +13,14 @@ type Callback = (...args: unknown[]) => void;
 export interface Schedule {
   readonly delayUs: number;
   readonly repeats: boolean;
+  /** A promise waits for it. */
+  readonly isAwaited?: boolean;
+}
+
+/** A timer that would keep a real process alive. */
+export interface PendingTimer extends Schedule {
+  readonly process: SimProcess;
+  readonly leftUs: number;
 }
 
 export const IMMEDIATE: Schedule = { delayUs: IMMEDIATE_US, repeats: false };
@@ -26,6 +34,7 @@ export function after(delayMs: unknown, repeats: boolean = false): Schedule {
 export class SimTimers {
   /** The timers that were converted to a number, by which they can be cleared too. */
   readonly numbered: SimTimeout[] = [];
+  readonly armed: Set<SimTimeout> = new Set();
   readonly #current: () => SimProcess;
   readonly #call: (callback: () => void) => void;
 
@@ -45,6 +54,10 @@ export class SimTimers {
     return timeout.refresh();
   }
 
+  pending(): readonly PendingTimer[] {
+    return [...this.armed].flatMap((timeout) => timeout.pending() ?? []);
+  }
+
   clear(timer: unknown): void {
     const found = typeof timer === 'object' ? timer : this.numbered[Number(timer) - 1];
     if (found instanceof SimTimeout) found.close();
@@ -58,7 +71,7 @@ export class SimTimers {
         timeout.close();
         reject(abortError(signal));
       };
-      const timeout = this.set(schedule, () => {
+      const timeout = this.set({ ...schedule, isAwaited: true }, () => {
         signal?.removeEventListener('abort', abort);
         resolve(value);
       });
@@ -80,7 +93,8 @@ export class SimTimers {
   timeoutSignal(delayMs: number): AbortSignal {
     const controller = new AbortController();
     const what = 'The operation was aborted due to timeout';
-    this.set(after(delayMs), () => controller.abort(new DOMException(what, 'TimeoutError')));
+    const abort = (): void => controller.abort(new DOMException(what, 'TimeoutError'));
+    this.set(after(delayMs), abort).unref();
     return controller.signal;
   }
 }
@@ -94,13 +108,14 @@ function abortError(signal: AbortSignal | undefined): Error {
   return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
 }
 
-/** Stands in for Node's `Timeout` and `Immediate`. `unref` has no effect, since no process exits. */
+/** Stands in for Node's `Timeout` and `Immediate`. */
 class SimTimeout {
   readonly #timers: SimTimers;
   readonly #process: SimProcess;
   readonly #schedule: Schedule;
   readonly #fire: () => void;
   #pending: Timer | null = null;
+  #dueUs = 0;
   #isClosed = false;
   #hasRef = true;
   #id: number | null = null;
@@ -116,15 +131,25 @@ class SimTimeout {
     if (this.#isClosed || !this.#process.isAlive()) return this;
     const { clock } = this.#process;
     this.#pending?.cancel();
-    this.#pending = clock.setTimer(clock.nowUs() + this.#schedule.delayUs, () => {
+    this.#timers.armed.add(this);
+    this.#dueUs = clock.nowUs() + this.#schedule.delayUs;
+    this.#pending = clock.setTimer(this.#dueUs, () => {
       if (this.#schedule.repeats) this.refresh();
+      else this.#timers.armed.delete(this);
       this.#fire();
     });
     return this;
   }
 
+  pending(): PendingTimer | null {
+    const process = this.#process;
+    if (!this.#hasRef || !process.isAlive()) return null;
+    return { ...this.#schedule, process, leftUs: this.#dueUs - process.clock.nowUs() };
+  }
+
   close(): this {
     this.#isClosed = true;
+    this.#timers.armed.delete(this);
     this.#pending?.cancel();
     return this;
   }

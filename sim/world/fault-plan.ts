@@ -37,12 +37,24 @@ export interface FaultSpan {
   readonly forUs: number;
   /** An aimed fault hits the scenario's `focus`, such as a leader, in place of the named host. */
   readonly aimed?: boolean;
+  /**
+   * A long fault goes on after the others have been ended. The run waits for its end, and then
+   * allows as much time again for the recovery, because retries back off.
+   */
+  readonly long?: boolean;
 }
 
 /** One fault. It begins `atUs` after the start of the chaos phase, and lasts `forUs`. */
 export type Fault = FaultSpan &
   (
     | { readonly kind: 'crash'; readonly host: number }
+    /** The agent shuts down cleanly, as for an upgrade. Outside `simulateCluster` it is a crash. */
+    | { readonly kind: 'stop'; readonly host: number }
+    /**
+     * The host never answers again, while its VMs keep running. Outside `simulateCluster` it is a
+     * crash that no peer is told of, and ends after `forUs`.
+     */
+    | { readonly kind: 'host-loss'; readonly host: number }
     | { readonly kind: 'pause'; readonly host: number }
     /** A pause of the whole machine: the clock counts on, and messages to the host are lost. */
     | { readonly kind: 'suspend'; readonly host: number }
@@ -102,7 +114,7 @@ export type Fault = FaultSpan &
 /** The name of a kind of fault, such as `crash`. */
 export type FaultKind = Fault['kind'];
 
-/** The kinds that every scenario supports, and the default of `arbitraries.faultPlan`. */
+/** The kinds that every scenario supports, and the default for a plan with clients. */
 export const faultKinds: readonly FaultKind[] = [
   ...(['crash', 'pause', 'partition', 'clog', 'loss', 'clock'] as const),
   ...(['disk-stall', 'disk-full', 'disk-fsync-error', 'disk-bit-rot'] as const),
@@ -112,7 +124,7 @@ export const faultKinds: readonly FaultKind[] = [
 export const knownFaultKinds: readonly FaultKind[] = [
   ...faultKinds,
   ...(['reset', 'damage', 'slow', 'guest-kill', 'power-loss', 'disk-misdirect'] as const),
-  'suspend',
+  ...(['suspend', 'stop', 'host-loss'] as const),
 ];
 
 /** A network without faults: for set-up, after healing, and as the shrinker's goal. */

@@ -8,12 +8,14 @@ type Drift = Extract<Fault, { readonly kind: 'clock' }>;
 /** Applies a fault plan to a world, and undoes every fault at the end. */
 export class Faults {
   readonly counts: Record<string, number> = {};
+  /** When the last long fault ends, and the longest duration of one. */
+  readonly long: { untilUs: number; forUs: number } = { untilUs: 0, forUs: 0 };
   readonly #world: World;
   readonly #plan: FaultPlan;
   readonly #boot: (host: SimHost) => void;
   readonly #focus: (world: World) => number | null;
-  /** For each active fault, the function that ends it. */
-  readonly #active = new Set<() => void>();
+  /** The active faults, by the function that ends each. */
+  readonly #active = new Map<() => void, Fault>();
   readonly #drifts = new Map<SimHost, Set<Drift>>();
   #healed = false;
 
@@ -35,24 +37,33 @@ export class Faults {
     }
   }
 
-  /** Ends all faults: crashed hosts restart and partitions heal. */
+  /** Ends all faults but the long ones: crashed hosts restart and partitions heal. */
   heal(): void {
     this.#healed = true;
     this.#world.network.plan = calmNetwork;
     for (const host of this.#world.hosts) host.disk.plan = calmDisk;
-    for (const end of [...this.#active]) end();
+    for (const [end, { long }] of [...this.#active]) if (long !== true) end();
   }
 
   #begin(fault: Fault): void {
     const undo = this.#healed ? null : this.#apply(this.#aim(fault));
     if (undo === null) return;
-    this.counts[fault.kind] = (this.counts[fault.kind] ?? 0) + 1;
+    this.#count(fault.kind);
     const world = this.#world;
     const end = (): void => {
       if (this.#active.delete(end)) undo();
     };
-    this.#active.add(end);
-    world.schedule(world.nowUs + Math.max(1, fault.forUs), 'heal', fault.kind, null, end);
+    this.#active.set(end, fault);
+    const endUs = world.nowUs + Math.max(1, fault.forUs);
+    world.schedule(endUs, 'heal', fault.kind, null, end);
+    if (fault.long !== true) return;
+    this.#count(`long ${fault.kind}`);
+    this.long.untilUs = Math.max(this.long.untilUs, endUs);
+    this.long.forUs = Math.max(this.long.forUs, fault.forUs);
+  }
+
+  #count(label: string): void {
+    this.counts[label] = (this.counts[label] ?? 0) + 1;
   }
 
   #aim(fault: Fault): Fault {
@@ -73,6 +84,12 @@ export class Faults {
     switch (fault.kind) {
       case 'crash':
         return this.#crash(this.#world.hostAt(fault.host));
+      case 'stop':
+        if (this.#world.faultHandlers.has(fault.kind)) return this.#ofScenario(fault);
+        return this.#crash(this.#world.hostAt(fault.host));
+      case 'host-loss':
+        if (this.#world.faultHandlers.has(fault.kind)) return this.#ofScenario(fault);
+        return this.#losePower(fault, fault.host % this.#world.hosts.length);
       case 'pause':
         return pause(this.#world.hostAt(fault.host));
       case 'suspend':
@@ -128,7 +145,9 @@ export class Faults {
 
   /** Applies a fault that only the scenario's own models implement. */
   #ofScenario(fault: Fault): (() => void) | null {
-    return this.#world.faultHandlers.get(fault.kind)?.(fault) === true ? () => {} : null;
+    const applied = this.#world.faultHandlers.get(fault.kind)?.(fault);
+    if (typeof applied === 'function') return applied;
+    return applied === true ? () => {} : null;
   }
 
   /**

@@ -48,7 +48,7 @@ export class SimHost implements EventOwner {
   readonly #held: SimEvent[] = [];
   readonly #streams = new Map<string, LabelledStream>();
   /** The crash listeners of the kernel and of other models that outlive this machine's processes. */
-  readonly #whenCrashed: (() => void)[] = [];
+  readonly #whenCrashed: ((how: 'crash' | 'exit') => void)[] = [];
   readonly #handlers = new Map<string, Handler>();
   readonly #actors = new Map<string, ActorRef<never>>();
   #actorHost: ActorHost | null = null;
@@ -117,7 +117,8 @@ export class SimHost implements EventOwner {
     if (taken !== 'accepted') this.world.network.lost += 1;
   }
 
-  crash(): void {
+  /** An `exit` is the orderly end of the process. The listeners decide what outlives that. */
+  crash(how: 'crash' | 'exit' = 'crash'): void {
     assert(this.up, `${this.name} runs`);
     this.up = false;
     this.paused = false;
@@ -128,11 +129,11 @@ export class SimHost implements EventOwner {
     this.#actorHost = null;
     this.state = null;
     this.disk.crash();
-    for (const tell of this.#whenCrashed) tell();
+    for (const tell of this.#whenCrashed) tell(how);
   }
 
   /** Calls `tell` at every crash, for models that outlive a process, such as its sockets' peers. */
-  whenCrashed(tell: () => void): void {
+  whenCrashed(tell: (how: 'crash' | 'exit') => void): void {
     this.#whenCrashed.push(tell);
   }
 

@@ -5,13 +5,23 @@
 import { setImmediate } from 'node:timers'; // A test may have mocked the global one.
 import { inspect } from 'node:util';
 import { promiseHooks } from 'node:v8';
+import type { PlanShape } from '../arbitraries.ts';
 import { callerHere } from '../tripwires.ts';
+import type { FaultPlan } from './fault-plan.ts';
+import type { SimulationResult } from './simulate.ts';
 import type { Scenario, Timing } from './scenario.ts';
 import type { World } from './world.ts';
 
 /** A scenario that runs promise jobs. It must be simulated inside `inOwnTask`. */
 export interface AsyncScenario<I = unknown, O = unknown> extends Scenario<I, O> {
   readonly openEventLoop: (world: World, timing: Timing) => Disposable;
+  readonly drawPlan: (seed: number, shape: PlanShape) => FaultPlan;
+  /**
+   * Runs a healed world until it has settled, and otherwise fails it. `extraUs` is the time that long
+   * faults add. Returns why the world could not settle, if that is no failure.
+   */
+  readonly settle: (world: World, extraUs: number) => string | null;
+  readonly coverage: (world: World) => Pick<SimulationResult, 'errors' | 'warnings'>;
 }
 
 export function isAsync<I, O>(scenario: Scenario<I, O>): scenario is AsyncScenario<I, O> {

@@ -39,6 +39,10 @@ export interface SimulationResult {
   readonly traceHash: string;
   readonly faults: Readonly<Record<string, number>>;
   readonly sometimes: Readonly<Record<string, number>>;
+  /** How often the nodes of `simulateCluster` reported each error code to the agents. */
+  readonly errors: Readonly<Record<string, number>>;
+  /** What a run of `simulateCluster` did not test, although it may seem to. */
+  readonly warnings: readonly string[];
   readonly violation: Violation | null;
   /** The scenario's reason why this run could not recover, if it made no progress. */
   readonly unrecoverable: string | null;
@@ -97,7 +101,7 @@ export function configure<I, O>(
   const workload = { ...asked, ...noClients };
   const plan =
     options.plan ??
-    drawPlan(options.seed, {
+    (isAsync(scenario) ? scenario.drawPlan : drawPlan)(options.seed, {
       hosts,
       clients: workload.clients,
       durationUs: timing.chaosUs,
@@ -168,6 +172,7 @@ export function simulate<I, O>(
     traceHash: world.hash.digest(),
     faults: { ...faults.counts, ...prefixed('buggify/', world.probes.fired()) },
     sometimes: world.probes.counts(),
+    ...(isAsync(scenario) ? scenario.coverage(world) : { errors: {}, warnings: [] }),
     violation: world.violation,
     unrecoverable,
     configuration,
@@ -188,17 +193,25 @@ function demandProgress<I, O>(
   timing: Timing,
 ): string | null {
   const { world, clients } = run;
+  const { long } = faults;
   let answeredBefore = 0;
+  if (long.untilUs > world.nowUs) {
+    world.schedule(world.nowUs, 'phase', 'heal short faults', null, () => faults.heal());
+    world.run(long.untilUs);
+    if (world.violation !== null) return null;
+  }
   world.schedule(world.nowUs, 'phase', 'heal', null, () => {
     faults.heal();
     answeredBefore = clients.answered;
     clients.extend(OPERATIONS_AFTER_HEALING);
   });
+  if (isAsync(scenario)) return scenario.settle(world, long.forUs);
   const enough = OPERATIONS_AFTER_HEALING / 2;
   const progressed =
     scenario.progressed ??
     (() => scenario.clients === undefined || clients.answered >= answeredBefore + enough);
-  const deadlineUs = world.nowUs + timing.progressUs;
+  const progressUs = timing.progressUs + long.forUs;
+  const deadlineUs = world.nowUs + progressUs;
   let reached = false;
   world.run(deadlineUs, () => {
     reached = progressed(run);
@@ -207,7 +220,7 @@ function demandProgress<I, O>(
   if (world.violation !== null || reached) return null;
   const why = scenario.unrecoverable?.(run) ?? null;
   if (why === null) {
-    const waitedMs = timing.progressUs / 1_000;
+    const waitedMs = progressUs / 1_000;
     world.violate('progress', `stuck: no progress within ${waitedMs} simulated ms after healing`);
   }
   return why;

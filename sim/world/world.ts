@@ -44,8 +44,11 @@ export class World {
   /** Hosts first, then clients. */
   readonly nodes: readonly SimHost[];
   readonly checkers: Checker<World>[] = [];
-  /** Handlers for the faults of a scenario's own models. A handler returns false when the fault does not apply now. */
-  readonly faultHandlers: Map<FaultKind, (fault: Fault) => boolean> = new Map();
+  /**
+   * Handlers for the faults of a scenario's own models. A handler returns false when the fault does
+   * not apply now, and may return a function that ends it.
+   */
+  readonly faultHandlers: Map<FaultKind, (fault: Fault) => boolean | (() => void)> = new Map();
   /**
    * Freezing messages exposes code that writes to a shared message. It is slow, so only one seed in
    * four does it.

@@ -24,9 +24,20 @@ export function checkSignal({ signal }: CallOptions): void {
   if (signal !== undefined && signal !== null) accept(abortSignal, 'signal', signal);
 }
 
+/** Lets the simulator count errors, and fail the calls that a test made on a crashed host. */
+export interface CallWatcher {
+  begun(fail: (error: DwcpError) => void): void;
+  failed(error: unknown): void;
+}
+
 export class OpenCalls {
   readonly #open = new Set<(error: DwcpError) => void>();
+  readonly #watcher: CallWatcher | undefined;
   #closed: DwcpError | null = null;
+
+  constructor(watcher?: CallWatcher) {
+    this.#watcher = watcher;
+  }
 
   /**
    * Runs a callback-style operation as a promise. Rejects with the operation's own error, with
@@ -37,7 +48,7 @@ export class OpenCalls {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
       const fail = (error: unknown): void => {
-        this.#open.delete(fail);
+        if (this.#open.delete(fail)) this.#watcher?.failed(error);
         stopWaiting();
         reject(error);
       };
@@ -45,6 +56,7 @@ export class OpenCalls {
       checkSignal(options);
       this.#open.add(fail);
       stopWaiting = whenGivenUp(options, fail);
+      this.#watcher?.begun(fail);
       if (!this.#open.has(fail)) return;
       try {
         ask((outcome) => {

@@ -43,7 +43,7 @@ import { missedRecovery } from '../../protocols/recovery/record.ts';
 import { unfinishedStops, waitingVms } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
-import { type CallOptions, OpenCalls } from '../../util/open-calls.ts';
+import { type CallOptions, type CallWatcher, OpenCalls } from '../../util/open-calls.ts';
 import { complete } from '../../util/promised.ts';
 import { notNow } from '../calls.ts';
 import { guarded } from '../embedder/guarded.ts';
@@ -89,6 +89,7 @@ export interface RunningParts {
   readonly substituteGuest?: (handle: GuestHandle | DomainHandle) => GuestHandle;
   /** Sees each exception of the embedder's code that the node survives. */
   readonly onException?: (error: DwcpError) => void;
+  readonly callWatcher?: CallWatcher;
 }
 
 interface Facades {
@@ -115,10 +116,11 @@ export class RunningNode implements DwcpNode {
   readonly #options: RunningOptions;
   readonly #node: SpawnedNode;
   readonly #parts: RunningParts & Facades;
-  readonly #calls: OpenCalls = new OpenCalls();
+  readonly #calls: OpenCalls;
   #stopped: Promise<void> | null = null;
 
   constructor(options: RunningOptions, node: SpawnedNode, parts: RunningParts & Facades) {
+    this.#calls = new OpenCalls(parts.callWatcher);
     this.state = parts.state;
     this.id = options.id;
     this.address = node.ports;

@@ -14,6 +14,10 @@ import { DwcpError, type DwcpNode } from '../../../src/index.ts';
 
 export type Agent = ClusterScenario['agent'];
 
+export function boom(): never {
+  throw new Error('boom');
+}
+
 export function planOf(...faults: Fault[]): FaultPlan {
   return { ...calmPlan, faults };
 }

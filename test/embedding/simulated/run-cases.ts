@@ -36,7 +36,7 @@ async function runCase({ actors, run }: EmbedderCase, seed: number): Promise<voi
   const errors: unknown[] = [];
   const scenario = clusterScenario({
     hosts: HOSTS.length,
-    actorsOf: (host) => actors?.(host as Host),
+    actors: (host) => actors?.(host as Host),
     tolerateExceptions: true,
     timing: TIMING,
     agent: () => {},

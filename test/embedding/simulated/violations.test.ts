@@ -13,12 +13,8 @@ import { SimMemory } from '../../../sim/hypervisor/memory.ts';
 import type { ClusterOptions } from '../../../sim/index.ts';
 import { memoryGuest } from '../../../src/index.ts';
 import { until } from '../../util/until.ts';
-import { type Agent, planOf, runToEnd, violationOf } from './agents.ts';
+import { type Agent, boom, planOf, runToEnd, violationOf } from './agents.ts';
 import { realSetTimeout } from './saved-early.ts';
-
-function boom(): never {
-  throw new Error('boom');
-}
 
 const outside = new Promise(() => {});
 const { privateKey } = generateKeyPairSync('ed25519');

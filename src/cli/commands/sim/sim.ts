@@ -17,6 +17,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { currentCommit } from '../../commit.ts';
 import { readText, writeText } from '../../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../../output.ts';
+import { describeCoverage } from '../../sim/coverage.ts';
 import { openReplay } from '../../sim/replay-file.ts';
 import { parseCount, parseSeeds, parseShard } from '../../sim/seeds.ts';
 import { loadTools } from '../../sim/tools.ts';
@@ -100,7 +101,8 @@ function addRunCommand(sim: Command): void {
       const missed = summary.missed.map((label) => `never seen: ${label}`);
       const counted = `${summary.seeds - summary.failed.length} of ${summary.seeds} seeds ok`;
       const events = `${summary.events} events, ${summary.simulatedMs} simulated ms`;
-      const text = [...missed, `${counted}, ${events}, ${summary.wallMs} ms`].join('\n');
+      const total = `${counted}, ${events}, ${summary.wallMs} ms`;
+      const text = [...describeCoverage(summary), ...missed, total].join('\n');
       printResult(options, summary, text);
       if (!summary.ok) process.exitCode = 1;
     });

@@ -1,0 +1,41 @@
+/** Records what a run reached, and says what it left untested although it may seem otherwise. */
+import { DwcpError } from '../../src/util/errors.ts';
+import type { Fault, FaultPlan } from '../world/fault-plan.ts';
+import type { Timing } from '../world/scenario.ts';
+
+export class Coverage {
+  readonly #errors = new Map<string, number>();
+  readonly #warnings = new Set<string>();
+
+  constructor({ faults }: FaultPlan, hosts: number, { chaosUs }: Timing) {
+    // A plan keeps its meaning in a smaller cluster, so these numbers wrap around.
+    if (faults.flatMap(hostsOf).some((index) => index >= hosts)) {
+      this.warn(`the plan names a host that these ${hosts} do not include, so it hit another one`);
+    }
+    if (faults.length > 0 && faults.every(({ atUs }) => atUs > chaosUs)) {
+      this.warn('no fault happened, because all of them begin after timing.chaosUs');
+    }
+  }
+
+  countError(error: unknown): void {
+    if (!(error instanceof DwcpError)) return;
+    this.#errors.set(error.code, (this.#errors.get(error.code) ?? 0) + 1);
+  }
+
+  warn(warning: string): void {
+    this.#warnings.add(warning);
+  }
+
+  get errors(): Readonly<Record<string, number>> {
+    return Object.fromEntries([...this.#errors].sort(([a], [b]) => (a < b ? -1 : 1)));
+  }
+
+  get warnings(): readonly string[] {
+    return [...this.#warnings];
+  }
+}
+
+function hostsOf(fault: Fault): readonly number[] {
+  if (fault.kind === 'partition') return fault.side;
+  return 'host' in fault ? [fault.host] : [fault.from, fault.to];
+}

@@ -1,0 +1,166 @@
+/** Runs the test's own code beside the hosts: `setUp`, `operator` and `invariant`. */
+import { DwcpError } from '../../src/util/errors.ts';
+import type { DwcpNode } from '../../src/api.ts';
+import { accept } from '../../src/util/input/form.ts';
+import type { CallWatcher } from '../../src/util/open-calls.ts';
+import type { SimEventLoop } from '../event-loop/event-loop.ts';
+import { after } from '../event-loop/timers.ts';
+import type { SimHost } from '../world/host.ts';
+import type { World } from '../world/world.ts';
+import type { Machines } from './machines.ts';
+import { type ClusterScenario, hostName, type SimulatedCluster } from './options.ts';
+import { isAbort, refuseUnstarted } from './outcomes.ts';
+
+const ASYNC_INVARIANT_EVERY_MS = 100;
+
+interface ObserverParts {
+  readonly world: World;
+  readonly machines: Machines;
+  readonly loop: () => SimEventLoop;
+  readonly nodes: () => readonly DwcpNode[];
+}
+
+export class Observer<Fakes> {
+  /** Set before any host starts. */
+  fakes: Fakes = undefined as Fakes;
+  isOperatorBusy = false;
+  /** An `async` invariant may get no answers from the nodes. */
+  hasInvariantHeld = false;
+  readonly #scenario: ClusterScenario<Fakes>;
+  readonly #parts: ObserverParts;
+  readonly #faultsEnded = new AbortController();
+  readonly #cluster: SimulatedCluster;
+  #isInvariantDue = false;
+
+  constructor(scenario: ClusterScenario<Fakes>, parts: ObserverParts) {
+    this.#scenario = scenario;
+    this.#parts = parts;
+    const { world, machines, nodes } = parts;
+    const named = (name: string): SimHost =>
+      world.hostNamed(accept(hostName(world.hosts.length), 'the host', name));
+    // The caller may be a fake on the very host that is hit, so the hit is an event of its own.
+    const soon = (what: string, { name }: SimHost, run: () => void): void =>
+      void world.schedule(world.nowUs, what, name, null, run);
+    this.#cluster = {
+      nodes,
+      signal: this.#faultsEnded.signal,
+      kill: (name) => {
+        const host = named(name);
+        if (parts.loop().isObserving()) machines.kill(host);
+        else soon('kill', host, () => machines.kill(host));
+      },
+      restart: async (name) => {
+        const host = named(name);
+        await new Promise<void>((done) =>
+          soon('restart', host, () => {
+            machines.stop(host, done);
+            machines.end('killed', host);
+          }),
+        );
+        await this.#untilStarted(host);
+      },
+    };
+    if (scenario.setUp !== undefined) world.schedule(0, 'phase', 'setUp', null, () => this.#setUp());
+    if (scenario.invariant !== undefined) {
+      world.checkers.push({ name: 'invariant', onEvent: () => this.#afterEvent() });
+    }
+  }
+
+  /** Call it in an event of the observer, when the agents start. */
+  start(): void {
+    this.#isInvariantDue = true;
+    const { operator } = this.#scenario;
+    if (operator === undefined) return;
+    const { world, loop } = this.#parts;
+    const run = async (): Promise<void> => {
+      try {
+        refuseUnstarted('operator', await operator(this.#cluster, this.fakes));
+      } catch (error) {
+        const { aborted } = this.#cluster.signal;
+        if (!(aborted && isAbort(error))) loop().fail('operator', error);
+      }
+      this.isOperatorBusy = false;
+    };
+    this.isOperatorBusy = true;
+    world.schedule(world.nowUs, 'phase', 'operator', null, () => void run());
+  }
+
+  /** Call it in an event of the observer. */
+  faultsEnded(): void {
+    this.#faultsEnded.abort();
+  }
+
+  /**
+   * A crash ends the callers on its own host. The observer lives on, so its calls on that host's node
+   * must fail, as those of a real operator would.
+   */
+  watchCalls(host: SimHost): CallWatcher['begun'] {
+    const { incarnation } = host;
+    const open: ((error: DwcpError) => void)[] = [];
+    const isDown = (): DwcpError =>
+      new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the agent of ${host.name} has crashed`, {
+        hint: 'Take a running node from cluster.nodes(), and try again.',
+      });
+    host.whenCrashed(() => {
+      for (const fail of open.splice(0)) fail(isDown());
+    });
+    return (fail) => {
+      if (!this.#parts.loop().isObserving()) return;
+      if (host.incarnation === incarnation) open.push(fail);
+      else fail(isDown());
+    };
+  }
+
+  #setUp(): void {
+    try {
+      this.fakes = this.#scenario.setUp?.(this.#cluster) as Fakes;
+      if (!(this.fakes instanceof Promise)) return;
+      throw new DwcpError('ERR_DWCP_USAGE', 'setUp returned a promise, but must be synchronous');
+    } catch (error) {
+      this.#parts.loop().fail('set-up', error);
+    }
+  }
+
+  async #untilStarted(host: SimHost): Promise<void> {
+    const { machines, nodes, loop } = this.#parts;
+    const isAway = (): boolean => machines.down('lost', 'killed').includes(host);
+    while (!isAway() && !nodes().some(({ id }) => id === host.name)) {
+      await loop().timers.wait(after(10), undefined);
+    }
+  }
+
+  #afterEvent(): null {
+    if (this.#isInvariantDue) this.#parts.loop().observe(this.#checkInvariant);
+    return null;
+  }
+
+  readonly #checkInvariant = (): void => {
+    try {
+      const answer = this.#scenario.invariant?.(this.#parts.nodes(), this.fakes);
+      if (answer instanceof Promise) void this.#awaitInvariant(answer);
+      else this.#judge(answer);
+    } catch (error) {
+      this.#parts.loop().fail('invariant', error);
+    }
+  };
+
+  async #awaitInvariant(answer: Promise<unknown>): Promise<void> {
+    const loop = this.#parts.loop();
+    this.#isInvariantDue = false;
+    try {
+      this.#judge(await answer);
+    } catch (error) {
+      // A call that a fault made fail says nothing about the rule.
+      const isUnanswered =
+        error instanceof DwcpError && (error.isRetryable || error.code === 'ERR_DWCP_CLOSED');
+      if (!isUnanswered) loop.fail('invariant', error);
+    }
+    await loop.timers.wait(after(ASYNC_INVARIANT_EVERY_MS), undefined);
+    this.#isInvariantDue = true;
+  }
+
+  #judge(answer: unknown): void {
+    if (answer === false) this.#parts.world.violate('invariant', 'the invariant returned false');
+    else this.hasInvariantHeld = true;
+  }
+}

@@ -1,0 +1,30 @@
+/** Judges what the embedder's functions return and throw. */
+import { isGeneratorObject } from 'node:util/types';
+import { isObservable } from 'rxjs';
+import { DwcpError } from '../../src/util/errors.ts';
+
+const CAUSES_MAX = 8;
+
+/** These do nothing until they are used, so the run would pass without the embedder's code. */
+export function refuseUnstarted(who: 'agent' | 'operator', result: unknown): void {
+  if (typeof result !== 'function' && !isGeneratorObject(result) && !isObservable(result)) return;
+  const what = `the ${who} returned a function, a generator or an Observable, which nothing runs`;
+  throw new DwcpError('ERR_DWCP_USAGE', `${what}: call, iterate or subscribe to it in the ${who}`);
+}
+
+export function isAbort(error: unknown): boolean {
+  if (error instanceof DwcpError) return error.code === 'ERR_DWCP_CANCELLED';
+  return error instanceof Error && error.name === 'AbortError';
+}
+
+/** True for the errors that a node's stop causes, also inside an error that wraps them. */
+export function isCausedByStop(thrown: unknown): boolean {
+  let error = thrown;
+  for (let depth = 0; error instanceof Error && depth < CAUSES_MAX; depth += 1) {
+    if (isAbort(error) || (error instanceof DwcpError && error.code === 'ERR_DWCP_CLOSED')) {
+      return true;
+    }
+    error = error.cause;
+  }
+  return false;
+}

@@ -1,0 +1,126 @@
+/** The test's own code in `simulateCluster`, and what a run says about its coverage. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type ClusterOptions, calmPlan, simulateCluster } from '../../../sim/index.ts';
+import { boom, planOf } from './agents.ts';
+
+const timing = { setUpUs: 1_000_000, chaosUs: 1_000_000, progressUs: 3_000_000 };
+
+function run<Fakes = void>(more: Partial<ClusterOptions<Fakes>>) {
+  return simulateCluster<Fakes>({
+    ...{ hosts: 1, seed: 1, plan: calmPlan, timing },
+    agent: () => {},
+    ...more,
+  });
+}
+
+test('fakes outlive a crash, but not a run', async () => {
+  const scenario: Partial<ClusterOptions<string[]>> = {
+    plan: planOf({ kind: 'crash', host: 0, atUs: 100_000, forUs: 1_000 }),
+    setUp: () => [],
+    actors: (host, steps) => {
+      steps.push(`actors of ${host}`);
+      return [];
+    },
+    agent: (_, { fakes }) => fakes.push('agent'),
+    settled: (_, steps) => steps.join() === 'actors of host-0,agent,actors of host-0,agent',
+  };
+  assert.deepEqual([(await run(scenario)).violation, (await run(scenario)).violation], [null, null]);
+});
+
+test('an invariant sees a state that lasts one millisecond', async () => {
+  for (const rule of [(isBroken: boolean) => !isBroken, (isBroken: boolean) => isBroken && boom()]) {
+    const { violation } = await run({
+      setUp: () => ({ isBroken: false }),
+      agent: async (_, { fakes }) => {
+        await sleep(123);
+        fakes.isBroken = true;
+        await sleep(1);
+        fakes.isBroken = false;
+      },
+      invariant: (_, { isBroken }) => !isBroken || rule(isBroken),
+    });
+    assert.deepEqual([violation?.checker, violation?.atUs], ['invariant', 1_123_000]);
+  }
+});
+
+test('an async invariant outlives a crash of the node that it asks', async () => {
+  const { violation } = await run({
+    plan: planOf(
+      { kind: 'disk-stall', host: 0, atUs: 0, forUs: 400_000 },
+      { kind: 'crash', host: 0, atUs: 300_000, forUs: 1_000 },
+    ),
+    agent: async (node) => {
+      await sleep(600);
+      await node.documents('flags', { parse: Boolean }).put('broken', true);
+      await sleep(500);
+    },
+    invariant: async ([node]) => !(await node?.documents('flags', { parse: Boolean }).get('broken')),
+  });
+  assert.equal(violation?.checker, 'invariant');
+});
+
+test('the operator kills a host with its VM, and restarts hosts', async () => {
+  const seen: unknown[] = [];
+  const { violation } = await run({
+    hosts: 3,
+    guests: { 'host-0': ['x'], 'host-1': ['y'] },
+    timing: { chaosUs: 1 },
+    operator: async (cluster) => {
+      const vms = () => cluster.nodes().map((node) => node.guests().map(({ name }) => name));
+      cluster.kill('host-0');
+      await sleep(2_000);
+      seen.push(vms());
+      await cluster.restart('host-0');
+      await cluster.restart('host-1');
+      await sleep(2_000);
+      seen.push(vms());
+    },
+  });
+  assert.equal(violation, null);
+  assert.deepEqual(seen, [
+    [['y'], []],
+    [[], ['y'], []],
+  ]);
+});
+
+const FAILING: readonly [string, Partial<ClusterOptions<unknown>>, string, RegExp][] = [
+  ['the operator throws late', { operator: () => sleep(20_000).then(boom) }, 'operator', /boom/],
+  ['the operator names no host', { operator: (it) => it.kill('b') }, 'operator', /host-0/],
+  ['the operator never returns', { operator: () => new Promise(() => {}) }, 'operator', /signal/],
+  ['setUp throws', { setUp: boom }, 'set-up', /boom/],
+  ['setUp is async', { setUp: async () => {} }, 'set-up', /must be synchronous/],
+  ['a job runs after the agent returned', { agent: () => setInterval(boom, 2_000) }, 'uncaught', /boom/],
+  ['a job runs once a minute', { agent: () => setInterval(boom, 60_000) }, 'uncaught', /boom/],
+];
+
+for (const [what, options, checker, message] of FAILING) {
+  test(`a run fails if ${what}`, async () => {
+    const { violation } = await run(options);
+    assert.equal(violation?.checker, checker, violation?.message);
+    assert.match(violation.message, message);
+  });
+}
+
+test('a timer without a reference keeps no run going', async () => {
+  assert.equal((await run({ agent: () => setInterval(boom, 2_000).unref() })).violation, null);
+});
+
+const UNTESTED: readonly [Partial<ClusterOptions>, RegExp][] = [
+  [{ agent: () => setInterval(boom, 60_000), settled: () => true }, /longer than the whole run/],
+  [{ plan: planOf({ kind: 'pause', host: 7, atUs: 0, forUs: 1 }) }, /names a host/],
+  [{ plan: planOf({ kind: 'pause', host: 0, atUs: 9_000_000, forUs: 1 }) }, /no fault happened/],
+  [{ invariant: () => new Promise(() => {}) }, /never got an answer/],
+];
+
+test('a run that passes says what it did not test, once for each process', async ({ mock }) => {
+  const warn = mock.method(process, 'emitWarning', () => {});
+  assert.deepEqual((await run({})).warnings, []);
+  for (const [options, warning] of [...UNTESTED, ...UNTESTED]) {
+    const { ok, warnings } = await run(options);
+    assert.ok(ok);
+    assert.match(warnings.join(), warning);
+  }
+  assert.equal(warn.mock.callCount(), UNTESTED.length);
+});

@@ -1,0 +1,131 @@
+/** The faults of `simulateCluster` that outlast time-outs, stop an agent cleanly, or lose a host. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import {
+  type ClusterOptions,
+  drawPlan,
+  type Fault,
+  type PlanShape,
+  simulateCluster,
+} from '../../../sim/index.ts';
+import { type Agent, boom, planOf } from './agents.ts';
+
+const SHAPE = { hosts: 3, clients: 0, durationUs: 5_000_000 };
+const BRIEF = { chaosUs: 1_000_000, progressUs: 3_000_000 };
+const STOP: Fault = { kind: 'stop', host: 0, atUs: 100_000, forUs: 1_000 };
+const LOSS: Fault = { kind: 'host-loss', host: 2, atUs: 100_000, forUs: 1_000 };
+
+function faultsOf(shape: PlanShape): Fault[] {
+  return Array.from({ length: 100 }, (_, seed) => drawPlan(seed, shape).faults).flat();
+}
+
+function run(fault: Fault, more: Partial<ClusterOptions>) {
+  const plan = planOf(fault);
+  return simulateCluster({ hosts: 3, seed: 1, plan, timing: BRIEF, agent: () => {}, ...more });
+}
+
+test('default plans outlast every time-out, lose hosts and stop agents, and rot no disk', () => {
+  const faults = faultsOf(SHAPE);
+  assert.ok(faults.some(({ long, forUs }) => long === true && forUs > 300_000_000));
+  const kinds = new Set(faults.map(({ kind }) => kind));
+  assert.deepEqual(
+    (['host-loss', 'stop', 'disk-bit-rot'] as const).map((kind) => kinds.has(kind)),
+    [true, true, false],
+  );
+});
+
+test('a shape that names its kinds or its longest fault, or has clients, gets no outage', () => {
+  const shapes: Partial<PlanShape>[] = [{ kinds: ['crash'] }, { faultMaxUs: 1e6 }, { clients: 1 }];
+  for (const more of shapes) {
+    const faults = faultsOf({ ...SHAPE, ...more });
+    assert.ok(!faults.some(({ long, kind }) => long === true || kind === 'host-loss'));
+  }
+});
+
+test('two hosts never lose one, because the other would have no quorum', () => {
+  assert.ok(!faultsOf({ ...SHAPE, hosts: 2 }).some(({ kind }) => kind === 'host-loss'));
+});
+
+test('only a long fault goes on after chaosUs, and its time-outs are counted', async () => {
+  const cut: Fault = { kind: 'partition', side: [0], oneWay: false, atUs: 0, forUs: 12_000_000 };
+  const agent: Agent = async (node, { sleep }) => {
+    await sleep(100);
+    await node.documents('any', { parse: Number }).put(node.id, 1).catch(() => {});
+  };
+  const more = { agent, settled: () => true };
+  assert.deepEqual((await run(cut, more)).errors, {});
+  const { ok, errors, faults } = await run({ ...cut, long: true }, more);
+  assert.deepEqual([ok, errors, faults['long partition']], [true, { ERR_DWCP_TIMEOUT: 1 }, 1]);
+});
+
+test('a clean stop runs the shutdown code to its end, and then starts a new agent', async () => {
+  const steps: string[] = [];
+  const agent: Agent = async (node, { signal, sleep }) => {
+    if (node.id !== 'host-0') return;
+    steps.push('started');
+    await once(signal, 'abort');
+    await sleep(1_500);
+    steps.push('shut down');
+  };
+  const { violation } = await run(STOP, { agent, settled: () => true });
+  assert.deepEqual([violation, steps], [null, ['started', 'shut down', 'started']]);
+});
+
+test('a stop fails the run for broken shutdown code, but not for the errors that it causes', async () => {
+  const broken: Agent = (_, { signal }) => once(signal, 'abort').then(boom);
+  assert.equal((await run(STOP, { agent: broken })).violation?.checker, 'agent');
+  const careless: Agent = (node, { sleep }) => {
+    const poll = async () => {
+      for (; ; await sleep(100)) await node.documents('any', { parse: Number }).get('a');
+    };
+    if (node.id === 'host-0') void poll();
+  };
+  assert.equal((await run(STOP, { agent: careless, settled: () => true })).violation, null);
+});
+
+test('a lost host never returns if the others settle without it', async () => {
+  let ids: string[] = [];
+  const { violation } = await run(LOSS, {
+    guests: { 'host-2': ['x'] },
+    settled: (nodes) => {
+      ids = nodes.map(({ id }) => id);
+      return true;
+    },
+  });
+  assert.deepEqual([violation, ids], [null, ['host-0', 'host-1']]);
+});
+
+test('a goal that needs the lost host fails only if the scenario must survive the loss', async () => {
+  const needsAll: Partial<ClusterOptions> = {
+    guests: { 'host-2': ['x'] },
+    settled: (nodes) => nodes[2]?.guests()[0]?.state === 'running',
+  };
+  const { violation, sometimes } = await run(LOSS, needsAll);
+  assert.deepEqual([violation, sometimes['a lost host had to be brought back']], [null, 1]);
+  const strict = await run(LOSS, { ...needsAll, survivesHostLoss: true });
+  assert.match(strict.violation?.message ?? '', /without host-2, settled\(nodes\) never became/);
+});
+
+test('a lost host excuses no goal that is never reached', async () => {
+  assert.equal((await run(LOSS, { settled: () => false })).violation?.checker, 'settled');
+});
+
+test('with fencing, the defined VM of a lost host fails over', async () => {
+  const agent: Agent = async (node) => {
+    if (node.id !== 'host-2') return;
+    await node.vms.define('x', { kind: 'memory', memoryBytes: 2 ** 22, dirtyBytesPerSec: 0 });
+    await node.vms.start('x', { host: node.id });
+  };
+  const { violation } = await run(
+    { ...LOSS, atUs: 900_000 },
+    {
+      agent,
+      fencing: { afterMs: 2_000 },
+      survivesHostLoss: true,
+      timing: { chaosUs: 1_000_000 },
+      settled: (nodes) => nodes.some((node) => node.guests()[0]?.state === 'running'),
+    },
+  );
+  assert.equal(violation, null);
+});
