@@ -1,14 +1,13 @@
-/** `node property.js` passes. With PLANT_BUG=1 it fails, and prints the faults that expose the bug. */
+/** `node property.js` tests the agent under random faults, and prints the fewest that break it. */
 import { test } from 'node:test';
 import { arbitraries, simulateCluster } from 'dwcp/sim';
 import fc from 'fast-check';
 import { scenario } from './scenario.js';
 
-const kinds = ['crash', 'partition', 'pause', 'loss'] as const;
-const plans = arbitraries.faultPlan({ hosts: 3, clients: 0, durationUs: 3e6, kinds });
+const plans = arbitraries.faultPlan({ hosts: 3, clients: 0, durationUs: 5_000_000 });
 const seeds = fc.noShrink(fc.nat()); // A smaller seed is not a simpler run.
 
-test('after any faults, the VMs end up spread evenly', () =>
+test('under any faults, each VM has an address of its own, which follows it', () =>
   fc.assert(
     fc.asyncProperty(seeds, plans, async (seed, plan) => {
       const { violation } = await simulateCluster({ ...scenario, seed, plan });

@@ -1,0 +1,75 @@
+/** The agent on three simulated hosts: npx dwcp sim run scenario.js --seeds 1..200 */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DwcpError, type DwcpNode, memoryGuest } from 'dwcp';
+import type { ClusterScenario } from 'dwcp/sim';
+import { routeVms } from './agent.js';
+import { allocator, assignments } from './allocator.js';
+import type { Network } from './network.js';
+
+/** The kernels and the router of a site. */
+export class Site {
+  /** The address of each VM that was ever routed. */
+  readonly addresses: Map<string, string> = new Map();
+  readonly #routes = new Map<string, Set<string>>();
+  readonly #announcers: string[] = [];
+
+  routesOf(host: string): Set<string> {
+    if (!this.#routes.has(host)) this.#routes.set(host, new Set());
+    return this.#routes.get(host) as Set<string>;
+  }
+
+  networkOf(host: string): Network {
+    return {
+      routed: () => [...this.routesOf(host)],
+      route: async (vm, address) => {
+        this.addresses.set(vm, address);
+        this.routesOf(host).add(vm);
+      },
+      unroute: (vm) => void this.routesOf(host).delete(vm),
+      announce: () => {
+        const [a, b, c, d] = this.#announcers.slice(-4);
+        assert(a !== c || b !== d || a === b, 'two controllers announce in turn');
+        this.#announcers.push(host);
+      },
+    };
+  }
+}
+
+const running = (node: DwcpNode): string[] =>
+  node.guests().flatMap(({ name, state }) => (state === 'running' ? [name] : []));
+const anyOf = <T>(items: readonly T[]): T | undefined => items[Math.floor(Math.random() * items.length)];
+
+export const scenario: ClusterScenario<Site> = {
+  hosts: 3,
+  setUp: () => new Site(),
+  actors: (host, site) => [allocator(site.networkOf(host))],
+  agent: (node, { fakes }) => routeVms(node, fakes.networkOf(node.id)),
+  // Starts VMs and migrates them, all through the faults.
+  async operator(cluster) {
+    const ignore = (error: unknown) => assert(error instanceof DwcpError, error as Error);
+    for (let step = 0; !cluster.signal.aborted; step += 1) {
+      const [node, to] = [anyOf(cluster.nodes()), anyOf(cluster.nodes())];
+      const vm = node && anyOf(running(node));
+      if (vm && to && Math.random() < 0.5) node.migrate(vm, { to: to.id }).done.catch(ignore);
+      else if (step < 30) node?.adopt(memoryGuest({ name: `vm${step}`, memoryBytes: 2 ** 22 })).catch(ignore);
+      await sleep(step < 30 ? 200 : 5000);
+    }
+  },
+  invariant(nodes, site) {
+    assert.equal(new Set(site.addresses.values()).size, site.addresses.size, 'two VMs have one address');
+    for (const node of nodes) {
+      for (const vm of running(node)) assert(site.routesOf(node.id).has(vm), `${vm} has no route`);
+    }
+  },
+  survivesHostLoss: true,
+  async settled(nodes, site) {
+    const vms = (await assignments(nodes[0] as DwcpNode).list()).map(({ value }) => value);
+    assert.equal(new Set(vms).size, vms.length, 'a VM has two addresses');
+    for (const node of nodes) {
+      const left = [...site.routesOf(node.id)].filter((vm) => !node.guests().some(({ name }) => name === vm));
+      assert.deepEqual(left, [], `${node.id} routes VMs that it does not have`);
+    }
+    return true;
+  },
+};
