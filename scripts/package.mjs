@@ -39,7 +39,7 @@ if (
   fail('this checkout is not built. Run: npm run package');
 }
 const { PACKAGED_UNITS, systemdFiles } = await import('../dist/src/cli/systemd-unit.js');
-const { DEFAULT_CONFIG_FILE } = await import('../dist/src/cli/config-file.js');
+const { DEFAULT_CONFIG_FILE } = await import('../dist/src/agent/config-file.js');
 const { COMPLETION_SCRIPTS } = await import('../dist/src/cli/completion.js');
 const { manualPage } = await import('./package/manual.mjs');
 

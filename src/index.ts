@@ -1,17 +1,22 @@
 /**
  * dwcp, for host agents that embed it.
  *
- *   await using node = await startNode({ id: 'host-a', listen, peers, dataDir, identity });
+ *   await using agent = await startAgent({ config: '/etc/dwcp/agent.yaml', actors });
+ *   const { node } = agent;
  *   const name = await node.adopt(memoryGuest({ name: 'vm1', memoryBytes: 2 ** 30 }));
  *   const receipt = await node.migrate(name, { to: 'host-b' }).done;
  */
 
 import { realParts } from './actors/assembly/real-parts.ts';
 import { startNodeFrom } from './actors/assembly/start.ts';
+import type { Agent, StartAgentOptions } from './api/agent.ts';
 import type { DwcpNode, StartNodeOptions } from './api.ts';
+import { memoryGuest } from './hypervisors/memory-guest.ts';
+import { qemuGuest } from './hypervisors/qemu-guest.ts';
 
 export { defineActor } from './actors/embedder/actors/define.ts';
 export type * from './api/actors.ts';
+export type * from './api/agent.ts';
 export type * from './api/documents.ts';
 export type {
   IdentityFiles,
@@ -135,7 +140,18 @@ export { DwcpError, type DwcpErrorOptions, type ErrorCode } from './util/errors.
 export type { CallOptions } from './util/open-calls.ts';
 
 /**
- * Starts a node on this host. On failure it rejects with a `DwcpError` and leaves nothing running.
+ * Starts this host's whole agent from its configuration file: the node, the admin port for the `dwcp`
+ * command, metrics and the web UI. On failure it rejects with a `DwcpError` and leaves nothing running.
+ */
+export async function startAgent(options: StartAgentOptions = {}): Promise<Agent> {
+  // A program that starts only a node does not load gRPC, YAML and the metrics.
+  const { launchAgent } = await import('./agent/life/launch.ts');
+  return launchAgent(options, { load: async () => ({ startNode, memoryGuest, qemuGuest }) });
+}
+
+/**
+ * Starts a bare node, which no `dwcp` command can reach. On failure it rejects with a `DwcpError`
+ * and leaves nothing running.
  */
 export async function startNode(options: StartNodeOptions): Promise<DwcpNode> {
   return startNodeFrom(options, realParts(options));

@@ -76,8 +76,9 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   const credentials = new AdminTls(options.credentials);
   const port = await new Promise<number>((resolve, reject) => {
     server.bindAsync(formatAddress(listen), credentials, (error, bound) => {
-      if (error === null) resolve(bound);
-      else reject(listenError(listen, error));
+      if (error === null) return resolve(bound);
+      server.forceShutdown();
+      reject(listenError(listen, error));
     });
   });
   return { port, close: () => server.forceShutdown() };

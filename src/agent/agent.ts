@@ -26,8 +26,6 @@ export interface AgentParts {
 
 export interface RunningAgent {
   readonly node: DwcpNode;
-  /** Resolves with the reason when the node halts, even while the agent was still starting. */
-  readonly halted: Promise<DwcpError>;
   readonly adminPort: number;
   readonly metricsPort: number;
   /** Stops the agent and leaves its VMs running. Idempotent. */
@@ -38,7 +36,6 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
   const credentials = Credentials.load(config.identity);
   makeDataDirectory(config.dataDir);
   const node = await parts.startNode(nodeOptions(config, parts.logger));
-  const halted = haltOf(node);
   logEvents(node, parts.logger);
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
@@ -83,15 +80,7 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
     await stop();
     throw error;
   }
-  return { node, adminPort: admin.port, metricsPort: metrics.port, halted, stop };
-}
-
-function haltOf(node: DwcpNode): Promise<DwcpError> {
-  return new Promise((resolve) => {
-    node.events$.subscribe((event) => {
-      if (event.type === 'halted') resolve(event.error);
-    });
-  });
+  return { node, adminPort: admin.port, metricsPort: metrics.port, stop };
 }
 
 /**

@@ -68,7 +68,13 @@ export async function startMetricsServer(
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.requestTimeout = REQUEST_WITHIN_MS;
-  await listenOn(server, listen);
+  try {
+    await listenOn(server, listen);
+  } catch (error) {
+    metrics.close();
+    page.close();
+    throw error;
+  }
   const traces = tracesEndpoint ? new TraceExport(node, tracesEndpoint, logger) : null;
   return {
     port: (server.address() as AddressInfo).port,

@@ -10,7 +10,7 @@ import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { HOST_FILES } from '../system/host-files.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
-import { configFileOf } from './config-file.ts';
+import { configFileOf } from '../agent/config-file.ts';
 import { printResult } from './output.ts';
 import { report } from './setup/agent-start.ts';
 import { AGENT_UNIT, serviceFiles } from './systemd-unit.ts';

@@ -2,6 +2,7 @@
 
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { EXIT_PERMANENT } from '../agent/life/exit-status.ts';
 import { mountScript, RAM_UNIT, ramUnits } from './ram-unit.ts';
 import { shutdownUnits } from './shutdown-units.ts';
 
@@ -24,8 +25,6 @@ export function serviceFiles(config: string): ServiceFiles {
 export const AGENT_UNIT = 'dwcp.service';
 export const LOCAL_UNITS = '/etc/systemd/system';
 export const PACKAGED_UNITS = '/usr/lib/systemd/system';
-/** The agent's exit status under systemd when a restart cannot help: EX_CONFIG of sysexits.h. */
-export const EXIT_PERMANENT = 78;
 
 /**
  * Every unit and drop-in of a host, by its path in systemd's unit directory. The package installs

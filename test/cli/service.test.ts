@@ -5,8 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { dismissed } from '../../src/actors/consensus/owner-records.ts';
-import { ServiceManager } from '../../src/cli/service/service-manager.ts';
-import { EXIT_PERMANENT, systemdUnit } from '../../src/cli/systemd-unit.ts';
+import { EXIT_PERMANENT } from '../../src/agent/life/exit-status.ts';
+import { ServiceManager } from '../../src/agent/life/service-manager.ts';
+import { systemdUnit } from '../../src/cli/systemd-unit.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 const FILES = { node: process.execPath, program: '/opt/dwcp/bin/dwcp.js' };

@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { parse, stringify } from 'yaml';
 import { AdminClient } from '../../../src/agent/admin-client.ts';
-import { DEFAULT_CONFIG_FILE } from '../../../src/cli/config-file.ts';
+import { DEFAULT_CONFIG_FILE } from '../../../src/agent/config-file.ts';
 import type { LabHost } from './host.ts';
 
 export type Settings = Readonly<Record<string, unknown>>;

@@ -9,9 +9,12 @@ const TOPICS = [
     page: 'api-node',
     entry: 'dwcp',
     title: 'The node',
-    about: 'Starting a node, its options, its events and its errors.',
+    about: 'Starting an agent or a node, its options, its events and its errors.',
     guide: EMBEDDING,
-    roots: ['startNode', 'DwcpNode', 'StartNodeOptions', 'NodeEvent', 'CallOptions', 'DwcpError'],
+    roots: [
+      ...['startAgent', 'StartAgentOptions', 'Agent', 'startNode', 'DwcpNode', 'StartNodeOptions'],
+      ...['NodeEvent', 'CallOptions', 'DwcpError'],
+    ],
   },
   {
     page: 'api-runtime',

@@ -35,7 +35,7 @@ export function excluded(host: string): DwcpError {
   });
 }
 
-/** Ends a node that must start again from its data directory. `dwcp agent` does that by itself. */
+/** Ends a node that must start again from its data directory. An agent does that by itself. */
 export class RestartNeeded extends DwcpError {
   constructor(why: string) {
     super('ERR_DWCP_CLOSED', `the agent must restart: ${why}`, {

@@ -3,7 +3,7 @@
  * after it exits.
  */
 import type { Command } from 'commander';
-import { CONFIG_DEFAULTS, configFileOf } from '../config-file.ts';
+import { CONFIG_DEFAULTS, configFileOf } from '../../agent/config-file.ts';
 import { type Library, loadLibrary } from '../library.ts';
 import { addCommand, type JsonOption } from '../output.ts';
 

@@ -3,7 +3,7 @@
  * contacting or starting an agent.
  */
 import type { Command } from 'commander';
-import { configFileOf } from '../config-file.ts';
+import { configFileOf } from '../../agent/config-file.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 
 export function addConfigCommands(program: Command): void {

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { DwcpError } from '../../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions } from '../agent-connection.ts';
-import { CONFIG_DEFAULTS } from '../config-file.ts';
+import { CONFIG_DEFAULTS } from '../../agent/config-file.ts';
 import { addCommand } from '../output.ts';
 
 interface FencedOptions extends ConnectionOptions {

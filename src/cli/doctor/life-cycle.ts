@@ -4,7 +4,7 @@ import { VMS_UNIT } from '../../hypervisors/systemd-scope.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { configuredMounts, mountedTypes } from '../../system/mount-table.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
+import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { type Finding, fine, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 

@@ -1,5 +1,5 @@
 /** Checks that systemd runs the agent, now and after a reboot. */
-import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
+import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { AGENT_UNIT, LOCAL_UNITS, PACKAGED_UNITS } from '../systemd-unit.ts';
 import { type Finding, fine, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareRejoin } from '../../agent/admin-recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
-import { configFileOf } from '../config-file.ts';
+import { configFileOf } from '../../agent/config-file.ts';
 import { printResult } from '../output.ts';
 import { restartFailedService } from '../setup/agent-start.ts';
 import { awaitAgent, canCommit, LOOK_EVERY_MS } from './await-agent.ts';

@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentStatus } from '../../agent/admin-wire.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { DEFAULT_CONFIG_FILE } from '../config-file.ts';
+import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import {
   AGENT_UNIT,
   LOCAL_UNITS,

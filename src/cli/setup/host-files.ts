@@ -17,7 +17,7 @@ import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
 import { accept } from '../../util/input/form.ts';
 import { path } from '../../util/input/name.ts';
-import { configPath } from '../config-file.ts';
+import { configPath } from '../../agent/config-file.ts';
 import { thisHost } from '../doctor/host.ts';
 import type { JsonOption } from '../output.ts';
 import { report } from './agent-start.ts';

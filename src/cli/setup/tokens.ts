@@ -8,7 +8,7 @@ import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { whole } from '../../util/input/number.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { configFileOf } from '../config-file.ts';
+import { configFileOf } from '../../agent/config-file.ts';
 import { type JsonOption, printResult } from '../output.ts';
 import { report } from './agent-start.ts';
 

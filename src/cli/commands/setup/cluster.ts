@@ -1,6 +1,6 @@
 /** `dwcp init`, `dwcp join` and `dwcp token`: from installed hosts to a cluster, without editing a file. */
 import type { Command } from 'commander';
-import { CONFIG_DEFAULTS } from '../../config-file.ts';
+import { CONFIG_DEFAULTS } from '../../../agent/config-file.ts';
 import { addCommand } from '../../output.ts';
 import type { SetupOptions } from '../../setup/host-files.ts';
 import type { InitOptions } from '../../setup/init.ts';

@@ -2,7 +2,6 @@
 import { z } from 'zod';
 import type { GuestHandle, QemuBinary } from '../api.ts';
 import { DwcpError } from '../util/errors.ts';
-import type { Library } from './library.ts';
 
 const OPTIONS_BYTES_MAX = 64 * 1024;
 
@@ -24,7 +23,7 @@ const qemuOptions = z.union([
 ]);
 
 export interface GuestMakers {
-  readonly library: Library;
+  readonly library: Pick<typeof import('../index.ts'), 'memoryGuest' | 'qemuGuest'>;
   readonly qemu: QemuBinary;
 }
 

@@ -1,4 +1,4 @@
-/** Finds the agent's configuration file for a command. */
+/** Finds the agent's configuration file, for a command and for `startAgent`. */
 import { existsSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 

@@ -2,7 +2,7 @@
 import { RejoinNeeded } from '../../actors/consensus/cluster-errors.ts';
 import { sockets } from '../../native.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { EXIT_PERMANENT } from '../systemd-unit.ts';
+import { EXIT_PERMANENT } from './exit-status.ts';
 
 /** systemd drops a longer datagram than 4096 bytes. */
 const STATUS_LENGTH_MAX = 1_000;

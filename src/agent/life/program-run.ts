@@ -1,0 +1,80 @@
+/** The embedder's code on one of an agent's successive nodes. */
+import { holdAdmissions } from '../../actors/embedder/startup-gate.ts';
+import type { StartAgentOptions } from '../../api/agent.ts';
+import type { DwcpNode } from '../../api.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+/** Bounded, because an `onStart` that ignores its signal may never return. */
+const CLEAN_UP_MS = 5_000;
+
+export class ProgramRun {
+  readonly #node: DwcpNode;
+  readonly #stopping = new AbortController();
+  /** Null without `onStart`. Never rejects. */
+  readonly #returned: Promise<unknown> | null = null;
+  #isWatched = false;
+  #registration: string | null = null;
+
+  constructor(
+    node: DwcpNode,
+    onStart: StartAgentOptions['onStart'],
+    onFailure: (error: DwcpError) => void,
+  ) {
+    this.#node = node;
+    if (onStart === undefined) return;
+    const { signal } = this.#stopping;
+    const run = async (): Promise<unknown> => onStart(node, { signal });
+    this.#returned = run().catch((cause) => signal.aborted || onFailure(failure(cause)));
+  }
+
+  /**
+   * Without `onStart`, nothing would repeat a registration on the next node. Any other use of a
+   * stopped node fails, but these would be missing without a sign, so they are noted.
+   */
+  lendNode(): DwcpNode {
+    const node = this.#node;
+    if (this.#returned !== null || this.#isWatched) return node;
+    this.#isWatched = true;
+    this.#watch(node, 'eachVm');
+    this.#watch(node, 'elect');
+    this.#watch(node.streams, 'accept');
+    return node;
+  }
+
+  /** Throws if a new node would run without some of the embedder's code. */
+  refuseRestart(): void {
+    if (this.#registration === null) return;
+    const what = `the program must restart: a new node would lack its call of ${this.#registration}()`;
+    throw new DwcpError('ERR_DWCP_CLOSED', what, {
+      hint: 'Start it again; its VMs keep running. To restart within the process, make that call in the option onStart of startAgent.',
+    });
+  }
+
+  async end(): Promise<void> {
+    const returned = this.#returned;
+    if (returned === null) return;
+    // The signal may end an `eachVm` while the node still runs.
+    holdAdmissions(this.#node);
+    this.#stopping.abort();
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, CLEAN_UP_MS);
+      void returned.then(resolve).then(() => clearTimeout(timer));
+    });
+  }
+
+  #watch(owner: object, name: string): void {
+    const method = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
+    Reflect.set(owner, name, (...args: unknown[]): unknown => {
+      this.#registration ??= name;
+      return method.apply(owner, args);
+    });
+  }
+}
+
+function failure(cause: unknown): DwcpError {
+  const why = cause instanceof Error ? cause.message : String(cause);
+  return new DwcpError('ERR_DWCP_HANDLER_FAILED', `onStart failed: ${why}`, {
+    hint: 'Catch the errors that the program can survive. VMs keep running.',
+    cause,
+  });
+}
