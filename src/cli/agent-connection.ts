@@ -5,10 +5,10 @@
 import type { Command } from 'commander';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { AgentConfig } from '../agent/config.ts';
+import { CONFIG_DEFAULTS, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
 import { DwcpError } from '../util/errors.ts';
 import { address } from '../util/input/address.ts';
 import { accept } from '../util/input/form.ts';
-import { CONFIG_DEFAULTS, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
 import type { JsonOption } from './output.ts';
 
 export interface ConnectionOptions extends JsonOption {

@@ -2,6 +2,7 @@
 
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
+import { configFileOf } from '../agent/config-file.ts';
 import { isInGuestScope } from '../hypervisors/control-group.ts';
 import { pressPowerButtons } from '../hypervisors/qemu/guest/power-buttons.ts';
 import { unmanagedQemus } from '../hypervisors/qemu/real/unmanaged-qemus.ts';
@@ -10,7 +11,6 @@ import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { HOST_FILES } from '../system/host-files.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
-import { configFileOf } from '../agent/config-file.ts';
 import { printResult } from './output.ts';
 import { report } from './setup/agent-start.ts';
 import { AGENT_UNIT, serviceFiles } from './systemd-unit.ts';

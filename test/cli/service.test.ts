@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -21,7 +21,7 @@ test('the unit ends the agent alone, and names files as systemd reads them', () 
   assert.match(unit, /--config "\/etc\/my \\"100%%\\" \$\$hosts\/agent\.yaml"$/m);
 });
 
-test('systemd finds nothing wrong with the unit', {
+test('systemd finds nothing wrong with the unit, also with the drop-in of an embedder', {
   skip: !hasAnalyzer && 'no systemd-analyze',
 }, () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-unit-'));
@@ -29,10 +29,20 @@ test('systemd finds nothing wrong with the unit', {
     chmodSync(directory, 0o755);
     const file = join(directory, 'dwcp.service');
     writeFileSync(file, systemdUnit({ ...FILES, config: '/etc/dwcp/my agent.yaml' }));
-    const options = { encoding: 'utf8', ...NOBODY } as const;
-    const { stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', file], options);
-    const about = stderr.split('\n').filter((line) => line.includes('dwcp.service'));
-    assert.deepEqual(about, []);
+    const complaints = (): readonly string[] => {
+      const options = { encoding: 'utf8', ...NOBODY } as const;
+      const { stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', file], options);
+      return stderr.split('\n').filter((line) => line.includes('dwcp.service'));
+    };
+    assert.deepEqual(complaints(), []);
+    const page = new URL('../../../docs/programming/embedding.md', import.meta.url);
+    const shown = /```ini\n([^`]+)/.exec(readFileSync(page, 'utf8'))?.[1] ?? assert.fail();
+    const dropIn = shown.replace('/usr/lib/dwcp/node', process.execPath);
+    mkdirSync(`${file}.d`);
+    writeFileSync(`${file}.d/override.conf`, dropIn);
+    assert.deepEqual(complaints(), []);
+    writeFileSync(`${file}.d/override.conf`, dropIn.replace('ExecStart=\n', ''));
+    assert.match(complaints().join(), /more than one ExecStart/);
   } finally {
     rmSync(directory, { recursive: true });
   }

@@ -3,11 +3,13 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
+import { fileURLToPath } from 'node:url';
 import { clientOf, settled, startCluster } from '../util/cluster.ts';
 import { anyError, until } from '../util/until.ts';
 import { dwcp } from './command-line.ts';
 
 const SPEC = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
+const EMBEDDING = fileURLToPath(new URL('../embedding/agent/program.js', import.meta.url));
 const settings = { group: { electionMs: 1000 } };
 const PATIENT = { withinMs: 120_000, retriesOn: anyError };
 
@@ -17,7 +19,9 @@ function isAlive(pid: number | undefined): boolean {
 }
 
 it('goes on alone after losing two of three voters, and takes both back', async (t) => {
-  const cluster = await startCluster({ settings });
+  // One of the hosts that rejoin runs a program that embeds the agent.
+  const program = (host: string): string | null => (host === 'b' ? EMBEDDING : null);
+  const cluster = await startCluster({ settings, program });
   t.after(() => cluster.stop());
   const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
   for (const [vm, host] of Object.entries({ own: 'a', claimed: 'b', left: 'b' })) {

@@ -2,7 +2,7 @@
 import { type Logger, pino } from 'pino';
 import type { Agent, StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpError } from '../../util/errors.ts';
-import { type AgentParts } from '../agent.ts';
+import type { AgentParts } from '../agent.ts';
 import { loadAgentConfig } from '../config.ts';
 import { configFileOf } from '../config-file.ts';
 import type { LogFormat } from '../config-schema.ts';

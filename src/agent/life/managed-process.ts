@@ -6,6 +6,8 @@ import { ServiceManager } from './service-manager.ts';
 interface Signalled {
   reloadIdentity(): void;
   stop(): Promise<void>;
+  /** Resolves with null unless the agent has halted. */
+  readonly ended: Promise<Error | null>;
 }
 
 export class ManagedProcess {
@@ -19,7 +21,8 @@ export class ManagedProcess {
     const stop = (signal: NodeJS.Signals): void => {
       logger.info({ signal }, 'stopping; VMs keep running');
       this.#systemd?.stopping('stopped; VMs keep running');
-      void agent().stop().then(() => process.exit(0));
+      void agent().stop();
+      void agent().ended.then((halt) => halt === null && process.exit(0));
     };
     process.on('SIGHUP', reload).once('SIGINT', stop).once('SIGTERM', stop);
     this.#release = () => {

@@ -1,4 +1,5 @@
 /** The embedder's code on one of an agent's successive nodes. */
+import { handlerFailed } from '../../actors/embedder/guarded.ts';
 import { holdAdmissions } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpNode } from '../../api.ts';
@@ -24,7 +25,9 @@ export class ProgramRun {
     if (onStart === undefined) return;
     const { signal } = this.#stopping;
     const run = async (): Promise<unknown> => onStart(node, { signal });
-    this.#returned = run().catch((cause) => signal.aborted || onFailure(failure(cause)));
+    this.#returned = run().catch(
+      (cause) => signal.aborted || onFailure(handlerFailed('onStart', cause)),
+    );
   }
 
   /**
@@ -69,12 +72,4 @@ export class ProgramRun {
       return method.apply(owner, args);
     });
   }
-}
-
-function failure(cause: unknown): DwcpError {
-  const why = cause instanceof Error ? cause.message : String(cause);
-  return new DwcpError('ERR_DWCP_HANDLER_FAILED', `onStart failed: ${why}`, {
-    hint: 'Catch the errors that the program can survive. VMs keep running.',
-    cause,
-  });
 }

@@ -4,11 +4,11 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { findConfigFile } from '../../agent/config-file.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
 import { loadConfig } from '../agent-connection.ts';
-import { findConfigFile } from '../../agent/config-file.ts';
 import { readText } from '../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../output.ts';
 

@@ -1,8 +1,8 @@
 /** The commands for the day after a failure. `src/cli/recovery/` implements them. */
 import type { Command } from 'commander';
+import { CONFIG_DEFAULTS } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions } from '../agent-connection.ts';
-import { CONFIG_DEFAULTS } from '../../agent/config-file.ts';
 import { addCommand } from '../output.ts';
 
 interface FencedOptions extends ConnectionOptions {

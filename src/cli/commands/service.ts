@@ -2,8 +2,8 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { loadConfig } from '../agent-connection.ts';
 import { CONFIG_DEFAULTS, configFileOf } from '../../agent/config-file.ts';
+import { loadConfig } from '../agent-connection.ts';
 import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 import { type ServiceFiles, serviceFiles, systemdFiles, systemdUnit } from '../systemd-unit.ts';

@@ -1,6 +1,6 @@
 import { type AgentConfig, loadAgentConfig } from '../../agent/config.ts';
-import { outcomeOf } from '../../util/errors.ts';
 import { configPath } from '../../agent/config-file.ts';
+import { outcomeOf } from '../../util/errors.ts';
 import type { DoctorHost } from './host.ts';
 
 /** The configuration of this host's agent, or null if it has no usable one. */

@@ -1,6 +1,7 @@
 /** Checks libvirt, and the settings that it needs in order to migrate through a relay. */
-import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
+
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
+import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
 import { type Finding, fine, missing, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 import { daemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';

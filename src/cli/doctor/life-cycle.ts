@@ -1,10 +1,10 @@
 /** Checks that the host's VMs find their storage at boot, and are shut down before the host is. */
 
+import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { VMS_UNIT } from '../../hypervisors/systemd-scope.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { configuredMounts, mountedTypes } from '../../system/mount-table.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { type Finding, fine, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 

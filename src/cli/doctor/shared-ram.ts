@@ -1,9 +1,10 @@
 /** Checks what domains need in order to get shared RAM on this host, and to leave it directly. */
+
+import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { backingPath } from '../../hypervisors/libvirt/real/backing-directory.ts';
 import { trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
-import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { mountScript } from '../ram-unit.ts';
 import { serviceFiles } from '../systemd-unit.ts';
 import { type Finding, fine, warning } from './finding.ts';

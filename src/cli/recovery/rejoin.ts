@@ -1,9 +1,9 @@
 /** `dwcp host rejoin`, whether the agent runs, is stopped, or is restarted over and over. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareRejoin } from '../../agent/admin-recovery.ts';
+import { configFileOf } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
-import { configFileOf } from '../../agent/config-file.ts';
 import { printResult } from '../output.ts';
 import { restartFailedService } from '../setup/agent-start.ts';
 import { awaitAgent, canCommit, LOOK_EVERY_MS } from './await-agent.ts';

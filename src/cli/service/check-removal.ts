@@ -3,12 +3,12 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminClient } from '../../agent/admin-client.ts';
+import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { certainTextOf } from '../../hypervisors/vmm/find-process.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { judgeRemoval, type RemovalFacts } from './removal.ts';
 
 /** libvirt's definitions and running domains. The files are there even if its daemon is stopped. */

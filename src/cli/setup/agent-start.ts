@@ -4,9 +4,9 @@ import { existsSync, mkdirSync, openSync, readlinkSync, writeFileSync } from 'no
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentStatus } from '../../agent/admin-wire.ts';
+import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import {
   AGENT_UNIT,
   LOCAL_UNITS,

@@ -1,4 +1,6 @@
 /** Creates join tokens, on the host that has the CA's key. */
+
+import { configFileOf } from '../../agent/config-file.ts';
 import type { GroupMember } from '../../api.ts';
 import { loadAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
@@ -8,7 +10,6 @@ import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { whole } from '../../util/input/number.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { configFileOf } from '../../agent/config-file.ts';
 import { type JsonOption, printResult } from '../output.ts';
 import { report } from './agent-start.ts';
 

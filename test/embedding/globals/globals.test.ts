@@ -46,6 +46,14 @@ test('a node that starts and stops changes nothing global', () => {
   assert.deepEqual(changes['a node'], []);
 });
 
+test('importing dwcp loads nothing that only the whole agent needs', () => {
+  const entry = fileURLToPath(new URL('../../../src/index.js', import.meta.url));
+  const code = `import(process.argv[1]).then(() => console.log(Object.keys(require.cache).join()))`;
+  const loaded = execFileSync(process.execPath, ['--eval', code, entry], { encoding: 'utf8' });
+  assert.match(loaded, /node_modules\/nact\//);
+  assert.doesNotMatch(loaded, /node_modules\/(?:@grpc|prom-client|yaml)\//);
+});
+
 test('importing dwcp/sim changes no shared dependency', () => {
   assert.deepEqual(changes['dwcp/sim'], []);
 });
