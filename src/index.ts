@@ -18,6 +18,7 @@ export { defineActor } from './actors/embedder/actors/define.ts';
 export type * from './api/actors.ts';
 export type * from './api/agent.ts';
 export type * from './api/documents.ts';
+export type * from './api/each-vm.ts';
 export type {
   IdentityFiles,
   LinkModeRules,

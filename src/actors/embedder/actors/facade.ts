@@ -5,17 +5,18 @@ import { type Answer, type Role, TELL } from '../../../protocols/messaging/types
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import type { CallOptions, OpenCalls } from '../../../util/open-calls.ts';
-import type { Protocol } from '../../protocols.ts';
+import type { Protocol, ProtocolParts } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
-import type { StartupGate } from '../startup-gate.ts';
+import { startupGates } from '../startup-gate.ts';
 import { acceptAddress, describeAddress } from './address.ts';
 import { decode, encode } from './codec.ts';
 import { type AnyActor, checkActors, checkType } from './define.ts';
 import { Exchange } from './exchange.ts';
 import { PREFIX } from './peer.ts';
 import type { RoleMessage } from './role-mail.ts';
+import type { Scheduler } from './scheduler.ts';
 
 const ASK_TIMEOUT_MS = 30_000;
 
@@ -24,17 +25,22 @@ export class EmbedderActors {
   readonly #definitions: readonly AnyActor[];
   #exchange: Exchange | null = null;
 
-  constructor(definitions: readonly AnyActor[]) {
+  /** `onSpawned` shares the scheduler with the rest of the embedder's code. */
+  constructor(
+    definitions: readonly AnyActor[],
+    onSpawned?: (parts: ProtocolParts, scheduler: Scheduler) => void,
+  ) {
     checkActors(definitions);
     this.#definitions = [...definitions];
     const spawn: Protocol['spawn'] = (host, parts) => {
       this.#exchange = new Exchange(host, parts, this.#definitions);
+      onSpawned?.(parts, this.#exchange.scheduler);
       return this.#exchange;
     };
     this.protocols = [{ prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn }];
   }
 
-  start({ node, calls, onException }: EmbedderParts, gate: StartupGate): DwcpNode['actor'] {
+  start({ node, calls, onException }: EmbedderParts): DwcpNode['actor'] {
     const exchange = this.#exchange;
     assert(exchange !== null, "the embedder's protocols have been spawned");
     for (const definition of this.#definitions) {
@@ -48,9 +54,9 @@ export class EmbedderActors {
     }
     if (this.#definitions.length > 0) {
       // Jobs run in order, so this one follows every `initialState`.
-      const release = gate.hold();
+      const release = startupGates.get(node)?.hold();
       const runOnce = (): boolean => {
-        release();
+        release?.();
         return false;
       };
       exchange.scheduler.schedule({ runOnce });
