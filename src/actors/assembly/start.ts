@@ -115,6 +115,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
       stateStore: new FileShelf(join(options.dataDir, 'state')),
       linkSamples: linkSamples(join(options.dataDir, 'links')),
     });
+    const admitVms = assembly.holdAdmissions();
     const protocols = [...assembly.protocols, carrier.state.protocol];
     const node = await promised<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
@@ -156,6 +157,8 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     halt.listener = (error) => running.halt(error);
     const renewing = renewal?.start(node, () => running.reloadIdentity());
     identity.watch(node.view, logger, renewing);
+    // By then the caller's `await` has continued, and it has had its turn to call `eachVm`.
+    setImmediate(admitVms);
     return running;
   } catch (error) {
     await close();
