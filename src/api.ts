@@ -3,6 +3,7 @@
 import type { Observable } from 'rxjs';
 import type { ActorHandle, ActorType } from './api/actors.ts';
 import type { Documents, DocumentsOptions } from './api/documents.ts';
+import type { ElectOptions, Term } from './api/elections.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -33,6 +34,7 @@ import type { CallOptions } from './util/open-calls.ts';
 
 export type * from './api/actors.ts';
 export type * from './api/documents.ts';
+export type * from './api/elections.ts';
 export * from './api/node-options.ts';
 export type * from './api/status.ts';
 export type * from './api/streams.ts';
@@ -176,6 +178,13 @@ export interface DwcpNode extends AsyncDisposable {
   ): ActorHandle<Message, Reply>;
   /** A collection of the embedder's documents in the replicated log. */
   documents<T>(collection: string, options: DocumentsOptions<T>): Documents<T>;
+  /**
+   * Makes this host a candidate for the lease `name`, and runs `callback` once for each term that it
+   * wins. A term lasts until its signal is aborted, even if the callback has returned. The promise
+   * resolves when the candidacy has ended, by `options.signal` or by `stop`, and never rejects.
+   * Throws for invalid arguments, and under PBFT.
+   */
+  elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void>;
   /** Byte streams of any length between hosts. */
   readonly streams: Streams;
   /**

@@ -13,6 +13,7 @@ import type { DwcpNode, StartNodeOptions } from './api.ts';
 export { defineActor } from './actors/embedder/actors/define.ts';
 export type * from './api/actors.ts';
 export type * from './api/documents.ts';
+export type * from './api/elections.ts';
 export type {
   IdentityFiles,
   LinkModeRules,

@@ -18,6 +18,7 @@ export class HostClock implements Clock {
   #driftPpm: number;
   #wallOffsetUs: number;
   #armed = 0;
+  readonly #resumeWatches = new Set<{ readonly look: () => void }>();
 
   constructor(host: SimHost, driftPpm: number = 0, wallOffsetUs: number = 0) {
     this.#host = host;
@@ -48,6 +49,17 @@ export class HostClock implements Clock {
     const timer = new HostTimer(this, atUs, fire);
     this.#arm(timer);
     return timer;
+  }
+
+  onResume(look: () => void): Timer {
+    const watch = { look };
+    this.#resumeWatches.add(watch);
+    return { cancel: () => void this.#resumeWatches.delete(watch) };
+  }
+
+  /** Call it before the events that a pause has held are scheduled again. */
+  resumed(): void {
+    for (const { look } of this.#resumeWatches) this.#host.after(0, 'resumed', look);
   }
 
   #arm(timer: HostTimer): void {

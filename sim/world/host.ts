@@ -150,6 +150,7 @@ export class SimHost implements EventOwner {
   resume(): void {
     if (!this.paused) return;
     this.paused = false;
+    this.clock.resumed();
     for (const event of this.#held.splice(0)) this.world.reschedule(event);
   }
 

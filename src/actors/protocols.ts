@@ -2,6 +2,7 @@
  * The protocols between hosts other than links, migrations and consensus. To add one, write a pure
  * core, an actor and a `.proto` file, and add a line to `PROTOCOLS` in `assembly/spawn.ts`.
  */
+import type { Clock } from '../ports/clock.ts';
 import type { HostFigures } from '../ports/group/host-record.ts';
 import type { Notary } from '../ports/group/notary.ts';
 import type { Ownership } from '../ports/group/ownership.ts';
@@ -33,10 +34,11 @@ export interface Protocol {
 /** The services that the node provides to a protocol. */
 export interface ProtocolParts {
   readonly self: string;
+  readonly clock: Clock;
   readonly random: Random;
   readonly storage: Storage;
   readonly ownership: Ownership;
-  readonly applied: Pick<AppliedLog, 'machine' | 'entryListeners'>;
+  readonly applied: Pick<AppliedLog, 'machine' | 'entryListeners' | 'status'>;
   readonly view: NodeView;
   readonly notary: Notary;
   readonly labels: Readonly<Record<string, string>>;

@@ -1,6 +1,7 @@
 /** The embedder's own values in the replicated log. */
 import type { Observable } from 'rxjs';
 import type { CallOptions } from '../util/open-calls.ts';
+import type { Lease } from './elections.ts';
 
 /** The options of a collection. */
 export interface DocumentsOptions<T> {
@@ -53,4 +54,6 @@ export interface WriteOptions extends CallOptions {
    * this revision. 0 means that the document does not exist.
    */
   readonly ifRevision?: number | undefined;
+  /** The write rejects with `ERR_DWCP_LEASE_LOST` unless the log still has this term of the lease. */
+  readonly ifHeld?: Lease | undefined;
 }

@@ -6,6 +6,11 @@ export interface Clock {
   wallMs(): number;
   /** Calls `fire` once, at or after `atUs`, never inside this call. */
   setTimer(atUs: number, fire: () => void): Timer;
+  /**
+   * Until it is cancelled, calls `look` when the process may have been paused, before the timers
+   * that became due meanwhile. It must be cheap, because it may be called very often.
+   */
+  onResume?(look: () => void): Timer;
 }
 
 /** A timer that has been set. */

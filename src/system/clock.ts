@@ -21,7 +21,21 @@ export function systemClock(): Clock {
     nowUs,
     wallMs: () => Date.now(),
     setTimer: (atUs, fire) => armTimer(nowUs, atUs, fire),
+    onResume: afterEachPoll,
   };
+}
+
+/**
+ * An unreferenced immediate does not keep the event loop from sleeping. It runs whenever the loop
+ * wakes up, between I/O and the timers.
+ */
+function afterEachPoll(look: () => void): Timer {
+  const run = (): void => {
+    handle = setImmediate(run).unref();
+    look();
+  };
+  let handle = setImmediate(run).unref();
+  return { cancel: () => clearImmediate(handle) };
 }
 
 function armTimer(nowUs: () => number, atUs: number, fire: () => void): Timer {

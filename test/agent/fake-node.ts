@@ -33,6 +33,7 @@ export class FakeNode implements DwcpNode {
   readonly recovery = {} as DwcpNode['recovery'];
   readonly actor = {} as DwcpNode['actor'];
   readonly documents = {} as DwcpNode['documents'];
+  readonly elect = {} as DwcpNode['elect'];
   readonly streams = {} as DwcpNode['streams'];
   readonly id = 'a';
   readonly address = { controlPort: 7000, bulkPort: 7001 };

@@ -110,6 +110,7 @@ export class RunningNode implements DwcpNode {
   readonly state: SharedState;
   readonly actor: DwcpNode['actor'];
   readonly documents: DwcpNode['documents'];
+  readonly elect: DwcpNode['elect'];
   readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
   readonly #options: RunningOptions;
@@ -138,6 +139,7 @@ export class RunningNode implements DwcpNode {
     const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
     this.actor = embedder.actor;
     this.documents = embedder.documents;
+    this.elect = embedder.elect;
     this.streams = embedder.streams;
     this.recovery = node.recovery.face(this.#calls, this.documents);
     node.ownership.onChange((vm, now) => {
@@ -218,6 +220,7 @@ export class RunningNode implements DwcpNode {
       ...this.#parts.identity.warnings(),
       ...view.fenceWarnings.values(),
       ...unfinishedStops(vms.known),
+      ...this.#parts.embedder.warnings(),
     ];
   }
 

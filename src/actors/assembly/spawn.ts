@@ -232,6 +232,7 @@ function spawnActors(
       ...shared,
       ...limits,
       group,
+      clock: parts.clock,
       labels: options.labels ?? {},
       log: options.log,
       send,

@@ -173,7 +173,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     // Otherwise a rejoining host could get the old cluster's state from this one.
     if (this.#isExcluded) return excluded(this.#options.host);
     const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
-    const isTooOld = introduction && !introduction.format && this.#log?.machine.upgrade.isLatest;
+    const format = this.#log?.machine.upgrade.format ?? 3;
+    const isTooOld = introduction && (introduction.format ?? 3) < format;
     return refusal ?? (isTooOld ? olderRelease(peer, this.identity ?? '') : null);
   }
 

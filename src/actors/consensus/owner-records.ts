@@ -87,6 +87,7 @@ const BOOT_KEY = 'owner/life';
 const FORMATS: ReadonlyMap<unknown, number> = new Map([
   ['data format 3', 3],
   ['data format 4', 4],
+  ['data format 5', 5],
 ]);
 
 export interface OwnerRecordsOptions {

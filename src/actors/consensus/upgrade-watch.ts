@@ -5,7 +5,6 @@
  */
 
 import type { Storage } from '../../ports/storage.ts';
-import { LATEST_FORMAT } from '../../protocols/ownership/upgrade.ts';
 import type { TellResult } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { OwnerMessage } from './owner.ts';
@@ -44,7 +43,7 @@ export class UpgradeWatch {
   look(): void {
     const { log, storage, tell } = this.#parts;
     const { isUpgraded, upgrade } = log.machine;
-    const format = upgrade.isLatest ? LATEST_FORMAT : 3;
+    const { format } = upgrade;
     if (isUpgraded && this.#marked < format) {
       this.#marked = format;
       tell({ type: 'upgradeOver' });

@@ -6,7 +6,7 @@ import { EmbedderDocuments } from './documents/facade.ts';
 import type { EmbedderParts } from './parts.ts';
 import { EmbedderStreams, type StreamsSettings } from './streams/facade.ts';
 
-export type EmbedderApi = Pick<DwcpNode, 'actor' | 'documents' | 'streams'>;
+export type EmbedderApi = Pick<DwcpNode, 'actor' | 'documents' | 'elect' | 'streams'>;
 
 export class EmbedderServices {
   /** Pass these to `spawnNode`. */
@@ -28,13 +28,17 @@ export class EmbedderServices {
   start(parts: EmbedderParts): EmbedderApi {
     return {
       actor: this.#actors.start(parts),
-      documents: this.#documents.start(parts),
+      ...this.#documents.start(parts),
       streams: this.#streams.start(parts),
     };
   }
 
+  warnings(): readonly string[] {
+    return this.#documents.warnings();
+  }
+
   /** Call it while the links are still up, so that the peers learn of the stop. */
-  stop(): Promise<void> {
-    return this.#streams.stop();
+  async stop(): Promise<void> {
+    await Promise.all([this.#documents.stop(), this.#streams.stop()]);
   }
 }

@@ -4,7 +4,7 @@
  */
 
 import { ByteReader, ByteWriter } from './bytes.ts';
-import { readBatch, writeBatch } from './collections/codec.ts';
+import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
 import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
 import { readRan, writeRan } from './history/codec.ts';
 import type {
@@ -44,6 +44,7 @@ const COMMANDS = [
   'batch',
   'ended',
   'waits',
+  'leases',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSALS: readonly OwnershipRefusal[] = [
@@ -131,6 +132,8 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writer.name(command.vm).name(command.host).text(command.obstacle).finish();
     case 'batch':
       return writeBatch(writer, command).finish();
+    case 'leases':
+      return writeLeaseCommand(writer, command).finish();
     case 'annotate':
       writer.name(command.host).name(command.key).number(command.revision);
       return writer.name(command.note).finish();
@@ -195,6 +198,8 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return readRan(reader);
     case 'batch':
       return readBatch(reader);
+    case 'leases':
+      return readLeaseCommand(reader);
     case 'annotate':
       return { type, host: name(), key: name(), revision: reader.number(), note: name() };
     case 'upgrade':

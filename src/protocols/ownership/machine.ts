@@ -9,7 +9,10 @@ import { recoveryOf } from '../recovery/record.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
+import { isGuarded } from './collections/codec.ts';
 import { Collections } from './collections/collections.ts';
+import { Leases } from './collections/leases.ts';
+import type { LeaseCommand } from './collections/types.ts';
 import { Documents } from './documents.ts';
 import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
@@ -76,6 +79,7 @@ export class OwnershipMachine implements Application {
   readonly testimonies: Testimonies;
   readonly documents: Documents;
   readonly collections: Collections;
+  readonly leases: Leases;
   readonly upgrade: Upgrade;
   readonly histories: VmHistories;
   readonly wanted: WantedStates = new WantedStates();
@@ -96,7 +100,8 @@ export class OwnershipMachine implements Application {
     this.testimonies = new Testimonies(this.hosts);
     this.documents = new Documents(this.hosts, this.charter, () => this.upgrade.isLatest);
     const recoveries = (): number => recoveryOf(this).formerIdentities.length;
-    this.collections = new Collections(this.hosts, this.charter, recoveries);
+    this.leases = new Leases({ clusterId: () => this.upgrade.identity, recoveries });
+    this.collections = new Collections(this.hosts, this.charter, this.leases, recoveries);
     this.upgrade = new Upgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.bootOf(host)?.nonce ?? null]),
     );
@@ -113,6 +118,8 @@ export class OwnershipMachine implements Application {
   /** False for a command that older releases cannot decode, while such a release may still apply the log. */
   knows(command: OwnershipCommand): boolean {
     if (command.type === 'ended' || command.type === 'waits') return this.upgrade.isLatest;
+    if (command.type === 'leases') return this.upgrade.allowsLeases;
+    if (command.type === 'batch' && isGuarded(command)) return this.upgrade.hasLeases;
     return this.isUpgraded || !isOfFormat3(command);
   }
 
@@ -179,6 +186,8 @@ export class OwnershipMachine implements Application {
       case 'batch':
         this.collections.apply(command);
         return answerOf(null);
+      case 'leases':
+        return this.#applyToLeases(command);
       case 'begin':
         return this.#begin(command);
       case 'consent':
@@ -209,6 +218,7 @@ export class OwnershipMachine implements Application {
     // A host that is added again has lost its data directory, so its boot count starts over.
     this.#boots.delete(this.charter.carried?.adds ?? '');
     this.charter.beginNextEra();
+    if (this.charter.era.engine === 'pbft') this.leases.revoke(() => true);
     this.#forgetDismissed();
   }
 
@@ -228,6 +238,7 @@ export class OwnershipMachine implements Application {
   #forgetDismissed(): void {
     for (const host of this.#boots.keys()) if (!this.hosts.has(host)) this.#boots.delete(host);
     this.collections.forgetDismissed();
+    this.leases.revoke((host) => !this.hosts.has(host));
   }
 
   /** The VMs that this host owns or is receiving. */
@@ -256,6 +267,15 @@ export class OwnershipMachine implements Application {
     if (!this.documents.byKey.has(DEFINITION_PREFIX + command.vm)) return refused('unknownVm');
     const trustsHosts = this.charter.era.engine === 'raft';
     return answerOf(this.wanted.apply(command, this.histories.get(command.vm), trustsHosts));
+  }
+
+  #applyToLeases(command: LeaseCommand): OwnershipAnswer {
+    // One host's word that a lease has expired is not enough under PBFT.
+    if (this.charter.era.engine === 'pbft') return refused('notVouched');
+    if (command.bootCount !== this.bootOf(command.host)?.bootCount) return refused('otherEpoch');
+    this.upgrade.beginLeases();
+    this.leases.apply(command);
+    return answerOf(null);
   }
 
   #applyToDocuments(command: DocumentCommand): OwnershipAnswer {
@@ -332,6 +352,7 @@ export class OwnershipMachine implements Application {
     this.#boots.set(host, { bootCount, nonce });
     this.histories.hostStarted(host);
     this.collections.hostStarted(host, bootCount);
+    this.leases.revoke((holder) => holder === host);
     // A host that starts is no longer powered off, so drop the voters' statements that it is.
     this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
@@ -370,6 +391,7 @@ export class OwnershipMachine implements Application {
       this.upgrade.write(writer);
       this.histories.write(writer);
       if (this.upgrade.isLatest) this.wanted.write(writer);
+      if (this.upgrade.hasLeases) this.leases.write(writer);
       this.collections.write(writer);
     }
     return writer;
@@ -404,6 +426,7 @@ export class OwnershipMachine implements Application {
     this.upgrade.read(reader);
     this.histories.read(reader);
     this.wanted.read(this.upgrade.isLatest ? reader : null);
+    this.leases.read(this.upgrade.hasLeases ? reader : null);
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();

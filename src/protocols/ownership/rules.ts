@@ -34,7 +34,7 @@ export type VmCommand = Exclude<
   | EraCommand
   | Testimony
   | DocumentCommand
-  | { readonly type: 'begin' | 'upgrade' | 'ran' | 'batch' | 'ended' | 'waits' }
+  | { readonly type: 'begin' | 'upgrade' | 'ran' | 'batch' | 'leases' | 'ended' | 'waits' }
 >;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */

@@ -8,7 +8,7 @@
  */
 
 import type { VoterKey } from '../../ports/group/signatures.ts';
-import type { BatchCommand } from './collections/types.ts';
+import type { BatchCommand, LeaseCommand } from './collections/types.ts';
 import type { RanCommand } from './history/types.ts';
 import type { WantedCommand } from './wanted.ts';
 
@@ -206,6 +206,7 @@ export type OwnershipCommand =
   | RanCommand
   | WantedCommand
   | BatchCommand
+  | LeaseCommand
   /**
    * Succeeds if the VM is new or `host` already owns it. A new VM's epoch is above that of every
    * unregistered VM.

@@ -1,7 +1,8 @@
 /**
  * Upgrades the data format of the cluster's replicated log. One entry enables the rules of the
  * highest format that every host supports. Format 3 gives the cluster its id, and format 4 adds
- * the wanted states of VMs and a larger quota of documents.
+ * the wanted states of VMs and a larger quota of documents. Format 5 adds leases. It begins with
+ * the first command about a lease, so a cluster without elections stays at format 4.
  *
  * Until that entry, every replica must have the same state and give the same results as one that
  * runs an older release. An agent therefore announces its release inside the nonce that it logs at
@@ -19,14 +20,20 @@ import { UPGRADED_MARK } from './types.ts';
 const FORMAT_3_MARK = `${UPGRADED_MARK}v3`;
 /** Ends the nonce of an agent that supports format 4, and precedes the id in its snapshots. */
 const FORMAT_4_MARK = '.v4';
-export const LATEST_FORMAT = 4;
+/** Precedes the mark of format 4 in a nonce, and replaces it in a snapshot with leases. */
+const FORMAT_5_MARK = '.v5';
+/** The highest format that this release supports. */
+export const LATEST_FORMAT = 5;
 export const DIRECTORY_ID_BYTES = 8;
 export const NONCE_BYTES = 8;
+/** The mark of format 5 takes the place of the other random digits. */
+const NONCE_DIGITS = 2 * NONCE_BYTES - FORMAT_5_MARK.length;
 const IDENTITY = /^[0-9a-f]{32}$/;
 
 /** The nonce of one start of an agent. `directoryId` is random, and the same for all starts on one data directory. */
 export function nonceOf(directoryId: string, random: string): string {
-  return `${FORMAT_3_MARK}${directoryId}.${random}${FORMAT_4_MARK}`;
+  const digits = random.slice(0, NONCE_DIGITS);
+  return `${FORMAT_3_MARK}${directoryId}.${digits}${FORMAT_5_MARK}${FORMAT_4_MARK}`;
 }
 
 /**
@@ -39,15 +46,20 @@ export function directoryIdOf(nonce: string): string | null {
 }
 
 /**
- * The cluster id that an agent proposes: the 128 random bits of the nonce that it logged when it
- * started.
+ * The cluster id that an agent proposes: the random digits of the nonce that it logged when it
+ * started, filled up to 128 bits.
  */
 export function identityFrom(nonce: string): string {
-  return nonce.slice(FORMAT_3_MARK.length).replace(FORMAT_4_MARK, '').replace('.', '');
+  const rest = nonce.slice(FORMAT_3_MARK.length).replace(FORMAT_4_MARK, '');
+  return rest.replace(FORMAT_5_MARK, '000').replace('.', '');
 }
 
 export function supportsFormat4(nonce: string): boolean {
   return nonce.endsWith(FORMAT_4_MARK);
+}
+
+function supportsLeases(nonce: string): boolean {
+  return nonce.endsWith(FORMAT_5_MARK + FORMAT_4_MARK);
 }
 
 export function isIdentity(text: string): boolean {
@@ -61,6 +73,7 @@ export class Upgrade {
   readonly #nonces: HostNonces;
   #identity: string | null = null;
   #isLatest = false;
+  #hasLeases = false;
 
   constructor(nonces: HostNonces) {
     this.#nonces = nonces;
@@ -74,9 +87,33 @@ export class Upgrade {
     return this.#identity;
   }
 
-  /** Whether the cluster uses the latest format. */
+  /** Whether the cluster has reached format 4, the latest to which it upgrades by itself. */
   get isLatest(): boolean {
     return this.#isLatest;
+  }
+
+  get hasLeases(): boolean {
+    return this.#hasLeases;
+  }
+
+  /** The format in use. It is meaningful once the cluster has an id. */
+  get format(): number {
+    if (this.#hasLeases) return 5;
+    return this.#isLatest ? 4 : 3;
+  }
+
+  /** Whether every host can apply a command about leases. */
+  get allowsLeases(): boolean {
+    return this.#hasLeases || (this.#isLatest && this.lackingLeases().length === 0);
+  }
+
+  /** The hosts whose release may lack leases, including those that never started. */
+  lackingLeases(): readonly string[] {
+    return this.#nonces().flatMap(([host, nonce]) => (supportsLeases(nonce ?? '') ? [] : host));
+  }
+
+  beginLeases(): void {
+    this.#hasLeases = true;
   }
 
   /**
@@ -109,13 +146,14 @@ export class Upgrade {
   admits(nonce: string, lastNonce: string | null): boolean {
     if (this.#identity === null) return true;
     if (this.#isLatest && !supportsFormat4(nonce)) return false;
+    if (this.#hasLeases && !supportsLeases(nonce)) return false;
     const directoryId = directoryIdOf(nonce);
     return directoryId !== null && directoryId === directoryIdOf(lastNonce ?? nonce);
   }
 
   /** Writes the cluster's id to a snapshot. Call it only after the upgrade has been applied. */
   write(writer: ByteWriter): void {
-    if (this.#isLatest) writer.name(FORMAT_4_MARK);
+    if (this.#isLatest) writer.name(this.#hasLeases ? FORMAT_5_MARK : FORMAT_4_MARK);
     writer.name(this.#identity ?? '');
   }
 
@@ -125,7 +163,8 @@ export class Upgrade {
    */
   read(reader: ByteReader): void {
     const first = reader.isWhole ? null : reader.name();
-    this.#isLatest = first === FORMAT_4_MARK;
+    this.#hasLeases = first === FORMAT_5_MARK;
+    this.#isLatest = this.#hasLeases || first === FORMAT_4_MARK;
     this.#identity = this.#isLatest ? reader.name() : first;
   }
 }

@@ -81,6 +81,7 @@ export function recover(
   };
   machine.documents.overwrite(RECOVERY_KEY, JSON.stringify(record));
   machine.collections.renumber();
+  machine.leases.renumber();
   machine.replaceOwners(entries, epoch);
   machine.hosts.keepVoters(voters);
   machine.charter.force(terms.atMs, terms.why);

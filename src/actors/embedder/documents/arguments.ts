@@ -1,6 +1,7 @@
 /** Validates the arguments of `node.documents`, which may come from plain JavaScript. */
-import type { CallOptions } from '../../../api.ts';
+import type { CallOptions, Lease } from '../../../api.ts';
 import { utf8Length } from '../../../protocols/ownership/bytes.ts';
+import { isIdentity } from '../../../protocols/ownership/upgrade.ts';
 import { accept, type Form, record } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
 import { acceptCallOptions } from '../call-options.ts';
@@ -31,8 +32,18 @@ const revision: Form<number> = {
   read: (value) => (Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : null),
 };
 
+const lease: Form<Lease> = {
+  allowed: 'the lease that node.elect passed to its callback, or a copy of it',
+  read: (value) => {
+    const { name, token, cluster } = record.read(value) ?? {};
+    const isNamed = typeof name === 'string' && collectionName.read(name) !== null;
+    const hasCluster = typeof cluster === 'string' && isIdentity(cluster);
+    return isNamed && hasCluster && revision.read(token) !== null ? (value as Lease) : null;
+  },
+};
+
 const writeOption: Form<unknown> = {
-  allowed: 'ifRevision, signal or timeoutMs',
+  allowed: 'ifRevision, ifHeld, signal or timeoutMs',
   read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
 };
 
@@ -49,12 +60,13 @@ export function acceptCall(options: unknown): CallOptions {
   return acceptCallOptions(options, DEFAULT_TIMEOUT_MS);
 }
 
-export function acceptWrite(options: unknown = {}): CallOptions & { ifRevision: number | null } {
+export function acceptWrite(options: unknown = {}): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
   // A misspelt `ifRevision` would silently make the write unconditional.
-  const { ifRevision, ...others } = accept(record, 'the options', options);
+  const { ifRevision, ifHeld, ...others } = accept(record, 'the options', options);
   for (const key of Object.keys(others)) accept(writeOption, 'an option of a write', key);
   return {
     ...acceptCall(others),
     ifRevision: ifRevision === undefined ? null : accept(revision, 'ifRevision', ifRevision),
+    ifHeld: ifHeld === undefined ? null : accept(lease, 'ifHeld', ifHeld),
   };
 }

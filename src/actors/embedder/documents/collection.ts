@@ -5,21 +5,24 @@ import type {
   DocumentChange,
   Documents,
   DocumentsOptions,
+  Lease,
   StoredDocument,
   WriteOptions,
 } from '../../../api.ts';
 import type {
   DocumentWrite,
+  LeaseId,
   Revision,
   WriteResult,
 } from '../../../protocols/ownership/collections/types.ts';
 import { DwcpError, outcomeOf } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
+import { isKnownToBeOver } from '../elections/term.ts';
 import { guarded } from '../guarded.ts';
 import type { EmbedderParts } from '../parts.ts';
 import { acceptCall, acceptCollection, acceptName, acceptWrite } from './arguments.ts';
 import type { KeyChange } from './changes.ts';
-import { queueFull, refusalOf, timedOut } from './errors.ts';
+import { leaseLost, queueFull, refusalOf, timedOut } from './errors.ts';
 import type { DocumentCall, DocumentProposer } from './proposer.ts';
 import { decodeValue, encodeValue } from './values.ts';
 
@@ -72,12 +75,22 @@ export class Collection<T> implements Documents<T> {
   }
 
   async #write(what: string, name: string, text: string | null, given: unknown): Promise<number> {
-    const { ifRevision, ...options } = acceptWrite(given);
-    const write = { key: this.#prefix + name, text, ifRevision };
+    const { ifRevision, ifHeld, ...options } = acceptWrite(given);
+    const guard = ifHeld && { ifHeld: guardOf(what, ifHeld) };
+    const write = { key: this.#prefix + name, text, ifRevision, ...guard };
+    if (guard !== null && !this.#hasLeases) {
+      // A log without leases would refuse the whole batch. This host may only be lagging, though.
+      await this.#call(what, null, options);
+      if (!this.#hasLeases) throw leaseLost(what, guard.ifHeld);
+    }
     const result = (await this.#call(what, write, options)) as WriteResult;
     const refusal = refusalOf(what, write, result);
     if (refusal !== null) throw refusal;
     return result.revision;
+  }
+
+  get #hasLeases(): boolean {
+    return this.#parts.applied.machine.upgrade.hasLeases;
   }
 
   /** Resolves once this host has applied everything that was committed before the call. */
@@ -118,4 +131,10 @@ export class Collection<T> implements Documents<T> {
   #describe(name: string): string {
     return `the document ${JSON.stringify(name)} of "${this.#name}"`;
   }
+}
+
+/** Copies the lease, which the caller could change while the write waits. */
+function guardOf(what: string, lease: Lease): LeaseId {
+  if (isKnownToBeOver(lease)) throw leaseLost(what, lease);
+  return { name: lease.name, token: lease.token, cluster: lease.cluster };
 }

@@ -3,6 +3,7 @@ import { QUEUE_LIMITS } from '../../../protocols/ownership/collections/call-queu
 import {
   COLLECTION_LIMITS,
   type DocumentWrite,
+  type LeaseId,
   type WriteResult,
 } from '../../../protocols/ownership/collections/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -11,7 +12,7 @@ import { formatBytes } from '../../../util/units.ts';
 /** Null if the write took effect. */
 export function refusalOf(
   what: string,
-  { ifRevision }: DocumentWrite,
+  { ifRevision, ifHeld }: DocumentWrite,
   { verdict, revision }: WriteResult,
 ): DwcpError | null {
   switch (verdict) {
@@ -24,6 +25,8 @@ export function refusalOf(
         hint: 'Read the document again, and repeat the change if it is still needed.',
       });
     }
+    case 'leaseLost':
+      return leaseLost(what, ifHeld as LeaseId);
     case 'full': {
       const { documents, totalBytes } = COLLECTION_LIMITS;
       const why = `all collections together may hold ${documents} documents and ${formatBytes(totalBytes)}`;
@@ -44,6 +47,13 @@ export function refusalOf(
       });
     }
   }
+}
+
+export function leaseLost(what: string, { name, token }: LeaseId): DwcpError {
+  const why = `the lease "${name}" with token ${token} is lost`;
+  return new DwcpError('ERR_DWCP_LEASE_LOST', `cannot ${what}: ${why}`, {
+    hint: 'Do not repeat the write. Leave the work to the next holder.',
+  });
 }
 
 export function queueFull(what: string): DwcpError {

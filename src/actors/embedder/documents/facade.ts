@@ -1,7 +1,8 @@
-/** Assembles `node.documents` from the parts of a node. */
+/** Assembles `node.documents` and `node.elect` from the parts of a node. */
 import type { DwcpNode } from '../../../api.ts';
 import { assert } from '../../../util/assert.ts';
-import type { Protocol } from '../../protocols.ts';
+import type { Protocol, ProtocolParts } from '../../protocols.ts';
+import { Elections } from '../elections/facade.ts';
 import type { EmbedderParts } from '../parts.ts';
 import { changesOf } from './changes.ts';
 import { Collection, type CollectionParts } from './collection.ts';
@@ -15,15 +16,32 @@ export class EmbedderDocuments {
         const { applied, view } = parts;
         const proposer = new DocumentProposer(host, parts);
         this.#spawned = { applied, proposer, changes$: changesOf(applied, view.events$) };
+        this.#parts = parts;
         return proposer.actor;
       },
     },
   ];
   #spawned: Omit<CollectionParts, keyof EmbedderParts> | null = null;
+  #parts: ProtocolParts | null = null;
+  #elections: Elections | null = null;
 
-  start({ calls, onException }: EmbedderParts): DwcpNode['documents'] {
-    assert(this.#spawned !== null, 'a running node has spawned its protocols');
+  start(embedder: EmbedderParts): Pick<DwcpNode, 'documents' | 'elect'> {
+    assert(this.#spawned !== null && this.#parts !== null, 'a running node has its protocols');
+    const { calls, onException } = embedder;
+    const elections = new Elections(this.#parts, embedder);
+    this.#elections = elections;
     const parts = { ...this.#spawned, calls, onException };
-    return (name, options) => new Collection(parts, name, options);
+    return {
+      documents: (name, options) => new Collection(parts, name, options),
+      elect: (name, options, callback) => elections.elect(name, options, callback),
+    };
+  }
+
+  warnings(): readonly string[] {
+    return this.#elections?.warnings() ?? [];
+  }
+
+  async stop(): Promise<void> {
+    await this.#elections?.stop();
   }
 }

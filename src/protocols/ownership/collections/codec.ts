@@ -1,4 +1,4 @@
-/** The binary encoding of the embedder's documents. It follows the conventions of `../codec.ts`. */
+/** The binary encoding of the embedder's documents and leases. It follows the conventions of `../codec.ts`. */
 import { type ByteReader, type ByteWriter, utf8Length } from '../bytes.ts';
 import type { DocumentDraft } from '../types.ts';
 import {
@@ -6,33 +6,79 @@ import {
   type BatchReceipt,
   COLLECTION_LIMITS,
   type DocumentWrite,
+  LEASE_LIMITS,
+  type LeaseChange,
+  type LeaseCommand,
 } from './types.ts';
 
 /** A verdict's index is its encoded byte. */
-const VERDICTS = ['written', 'conflict', 'full', 'notVouched', 'otherSeat'] as const;
+const VERDICTS = ['written', 'conflict', 'full', 'notVouched', 'otherSeat', 'leaseLost'] as const;
+const LEASE_CHANGES = ['acquire', 'renew', 'release'] as const;
+
+export function isGuarded({ writes }: Pick<BatchCommand, 'writes'>): boolean {
+  return writes.some(({ ifHeld }) => ifHeld !== undefined);
+}
 
 export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter {
   writer.name(batch.host).number(batch.bootCount).number(batch.sequence);
-  return writer.list(batch.writes, ({ key, text, ifRevision }) => {
+  writer.list(batch.writes, ({ key, text, ifRevision }) => {
     writeText(writer.document(key), text).optional(ifRevision, (each) => writer.number(each));
   });
+  if (!isGuarded(batch)) return writer;
+  // An older release refuses a command with trailing bytes, so it never applies a write without its guard.
+  for (const { ifHeld = null } of batch.writes) {
+    writer.optional(ifHeld, (each) => writer.name(each.name).number(each.token).name(each.cluster));
+  }
+  return writer;
 }
 
 /** A batch beyond the limits is malformed, because a correct host never proposes one. */
 export function readBatch(reader: ByteReader): BatchCommand | null {
   const [host, bootCount, sequence] = [reader.name(), reader.number(), reader.number()];
-  const writes = reader.list(() => ({
+  const plain = reader.list(() => ({
     key: reader.document(),
     text: readText(reader),
     ifRevision: reader.optional(() => reader.number()),
   }));
+  const hasGuards = !reader.isWhole;
+  const writes = hasGuards ? plain.map((write) => readGuard(reader, write)) : plain;
+  if (hasGuards && !isGuarded({ writes })) return reader.damaged(null);
   const isBounded = writes.length <= COLLECTION_LIMITS.writesPerBatch && writes.every(fits);
   return isBounded ? { type: 'batch', host, bootCount, sequence, writes } : reader.damaged(null);
+}
+
+function readGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
+  if (!reader.flag()) return write;
+  return { ...write, ifHeld: { name: reader.name(), token: reader.number(), cluster: reader.name() } };
 }
 
 function fits({ key, text }: DocumentWrite): boolean {
   const { keyBytes, textBytes } = COLLECTION_LIMITS;
   return utf8Length(key) <= keyBytes && utf8Length(text ?? '') <= textBytes;
+}
+
+export function writeLeaseCommand(writer: ByteWriter, command: LeaseCommand): ByteWriter {
+  writer.name(command.host).number(command.bootCount).number(command.sequence);
+  return writer.list(command.changes, (change) => {
+    writer.byte(LEASE_CHANGES.indexOf(change.type)).name(change.name);
+    if (change.type === 'acquire') writer.number(change.ttlMs).number(change.ifRevision);
+    if (change.type === 'renew') writer.number(change.token);
+  });
+}
+
+export function readLeaseCommand(reader: ByteReader): LeaseCommand | null {
+  const [host, bootCount, sequence] = [reader.name(), reader.number(), reader.number()];
+  const changes = reader.list(() => readLeaseChange(reader));
+  const isBounded = changes.length <= 2 * LEASE_LIMITS.candidacies;
+  return isBounded ? { type: 'leases', host, bootCount, sequence, changes } : reader.damaged(null);
+}
+
+function readLeaseChange(reader: ByteReader): LeaseChange {
+  const [type, name] = [LEASE_CHANGES[reader.byte()] ?? reader.damaged('release'), reader.name()];
+  if (type === 'release') return { type, name };
+  if (type === 'renew') return { type, name, token: reader.number() };
+  const change = { type, name, ttlMs: reader.number(), ifRevision: reader.number() };
+  return change.ttlMs <= LEASE_LIMITS.ttlMs ? change : reader.damaged(change);
 }
 
 export function writeReceipt(writer: ByteWriter, receipt: BatchReceipt): void {

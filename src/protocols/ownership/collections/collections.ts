@@ -10,6 +10,7 @@ import type { Charter } from '../charter.ts';
 import { Drafts } from '../drafts.ts';
 import type { HostTable } from '../hosts.ts';
 import { readLongDraft, readReceipt, writeLongDraft, writeReceipt } from './codec.ts';
+import type { Leases } from './leases.ts';
 import {
   type BatchCommand,
   type BatchId,
@@ -17,12 +18,10 @@ import {
   type ChangeListener,
   COLLECTION_LIMITS,
   type DocumentWrite,
+  RECOVERY_GAP,
   type Revision,
   type WriteResult,
 } from './types.ts';
-
-/** Far more writes than the survivors of a lost quorum can have missed. */
-const RECOVERY_GAP = 2 ** 32;
 
 export class Collections {
   /** Called for each change, in log order. A snapshot reports only its net changes. */
@@ -30,6 +29,7 @@ export class Collections {
   readonly #hosts: HostTable;
   readonly #charter: Charter;
   readonly #drafts: Drafts;
+  readonly #leases: Leases;
   readonly #recoveries: () => number;
   /** In the order of their revisions. */
   #byKey = new Map<string, Revision>();
@@ -40,7 +40,8 @@ export class Collections {
   #sizeBytes = 0;
 
   /** `recoveries` counts the forced recoveries that this state has been through. */
-  constructor(hosts: HostTable, charter: Charter, recoveries: () => number) {
+  constructor(hosts: HostTable, charter: Charter, leases: Leases, recoveries: () => number) {
+    this.#leases = leases;
     this.#recoveries = recoveries;
     this.#hosts = hosts;
     this.#charter = charter;
@@ -97,7 +98,8 @@ export class Collections {
     }
   }
 
-  #write(host: string, { key, text, ifRevision }: DocumentWrite): WriteResult['verdict'] {
+  #write(host: string, { key, text, ifRevision, ifHeld }: DocumentWrite): WriteResult['verdict'] {
+    if (ifHeld !== undefined && !this.#leases.isHeld(ifHeld)) return 'leaseLost';
     const known = this.#byKey.get(key);
     const revision = known?.revision ?? 0;
     this.#drafts.withdraw(key, host);

@@ -1,4 +1,4 @@
-/** The embedder's documents in the replicated log, and the command that writes them. */
+/** The embedder's documents and leases in the replicated log, and the commands that write them. */
 
 /** These limits decide the result of commands, so they must be the same on every replica. */
 export const COLLECTION_LIMITS = {
@@ -12,12 +12,25 @@ export const COLLECTION_LIMITS = {
   writesPerBatch: 64,
 } as const;
 
+/** The same holds for these. */
+export const LEASE_LIMITS = {
+  leases: 1024,
+  /** On one node. A command has at most one change for each, and as many releases. */
+  candidacies: 256,
+  ttlMs: 3_600_000,
+} as const;
+
+/** Far more revisions than the survivors of a lost quorum can have missed. */
+export const RECOVERY_GAP: number = 2 ** 32;
+
 export interface DocumentWrite {
   readonly key: string;
   /** Null deletes the document. */
   readonly text: string | null;
   /** Null for an unconditional write, and 0 if the document must not exist. */
   readonly ifRevision: number | null;
+  /** Allowed only once the log has leases, because older releases cannot decode it. */
+  readonly ifHeld?: LeaseId;
 }
 
 /** Orders a host's batches, also across restarts of its agent. */
@@ -38,6 +51,7 @@ export interface WriteResult {
     | 'written'
     | 'conflict'
     | 'full'
+    | 'leaseLost'
     /** Under PBFT: too few voters have submitted this text so far. */
     | 'notVouched'
     /** Under PBFT: the host is not a voter. */
@@ -58,3 +72,35 @@ export interface Revision {
 
 /** `now` is null if the document was deleted. */
 export type ChangeListener = (key: string, now: Revision | null) => void;
+
+/** One term of a lease. */
+export interface LeaseId {
+  readonly name: string;
+  readonly token: number;
+  readonly cluster: string;
+}
+
+export interface LeaseRecord {
+  /** Null once the log has revoked the lease, as when its holder restarts or is removed. */
+  readonly host: string | null;
+  /** The revision that began the term. */
+  readonly token: number;
+  readonly revision: number;
+  /** Of the holder's latest command that changed the lease. */
+  readonly sequence: number;
+  readonly ttlMs: number;
+}
+
+export type LeaseChange = { readonly name: string } & (
+  | /** Succeeds if there is no such lease, if it has this revision, or if the host has it already. */
+  { readonly type: 'acquire'; readonly ttlMs: number; readonly ifRevision: number }
+  | { readonly type: 'renew'; readonly token: number }
+  | { readonly type: 'release' }
+);
+
+/** Each change succeeds or fails by itself. A host counts these commands apart from its batches. */
+export interface LeaseCommand extends BatchId {
+  readonly type: 'leases';
+  readonly host: string;
+  readonly changes: readonly LeaseChange[];
+}

@@ -1,0 +1,151 @@
+/** The shell of one `Candidacy`: it gives the core the time and the log, and runs the callback. */
+import type { Term } from '../../../api.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import {
+  Candidacy,
+  type CandidacyEffect,
+  type CandidacyEvent,
+} from '../../../protocols/elections/candidacy.ts';
+import type { LeaseRecord } from '../../../protocols/ownership/collections/types.ts';
+import type { DwcpError } from '../../../util/errors.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import { handlerFailed } from '../guarded.ts';
+import type { EmbedderParts } from '../parts.ts';
+import type { LeaseProposer } from './proposer.ts';
+import { isCausedByEnd, termEnded, termOf } from './term.ts';
+
+export interface CandidateParts
+  extends Pick<ProtocolParts, 'self' | 'applied' | 'clock'>,
+    Pick<EmbedderParts, 'onException'> {
+  readonly proposer: LeaseProposer;
+}
+
+export interface CandidateOptions {
+  readonly name: string;
+  readonly ttlMs: number;
+  readonly callback: (term: Term) => unknown;
+  readonly onEnd: () => void;
+}
+
+/** Not an actor, because a mailbox would delay the abort until after the embedder's own timers. */
+export class Candidate {
+  readonly #parts: CandidateParts;
+  readonly #options: CandidateOptions;
+  readonly #core: Candidacy;
+  /** An abort listener may cause another step, whose effects must come after these. */
+  readonly #effects: CandidacyEffect[] = [];
+  #lease: LeaseRecord | null = null;
+  #wake: { readonly atUs: number; readonly timer: Timer } | null = null;
+  #term: { readonly controller: AbortController; readonly watch: Timer | undefined } | null = null;
+  #isStarted = false;
+  #isWithdrawn = false;
+  #stopReason: DwcpError | null = null;
+  #onReleased = (): void => {};
+
+  constructor(parts: CandidateParts, options: CandidateOptions) {
+    this.#parts = parts;
+    this.#options = options;
+    this.#core = new Candidacy({ host: parts.self, name: options.name, ttlMs: options.ttlMs });
+  }
+
+  get isWithdrawn(): boolean {
+    return this.#isWithdrawn;
+  }
+
+  get awaitsCallback(): boolean {
+    return this.#core.awaitsCallback;
+  }
+
+  start(): void {
+    if (this.#isStarted) return;
+    this.#isStarted = true;
+    this.#step({ type: 'look' });
+  }
+
+  logChanged(): void {
+    const lease = this.#parts.applied.machine.leases.get(this.#options.name);
+    if (lease !== this.#lease) this.#step({ type: 'look' });
+  }
+
+  withdraw(): void {
+    this.#isWithdrawn = true;
+    this.#step({ type: 'withdraw' });
+  }
+
+  /** Resolves once the release is on its way, even if the callback is still running. */
+  stop(reason: DwcpError): Promise<void> {
+    this.#stopReason = reason;
+    return new Promise((resolve) => {
+      this.#onReleased = resolve;
+      this.withdraw();
+    });
+  }
+
+  #step(event: CandidacyEvent): void {
+    const { applied, clock } = this.#parts;
+    this.#lease = applied.machine.leases.get(this.#options.name);
+    this.#effects.push(...this.#core.step({ ...event, nowUs: clock.nowUs(), lease: this.#lease }));
+    this.#setTimer(this.#core.wakeUs);
+    for (let next = this.#effects.shift(); next; next = this.#effects.shift()) this.#perform(next);
+    if (this.#core.wakeUs === null) this.#onReleased();
+  }
+
+  #setTimer(atUs: number | null): void {
+    if (atUs === this.#wake?.atUs) return;
+    this.#wake?.timer.cancel();
+    const look = (): void => this.#step({ type: 'look' });
+    this.#wake = atUs === null ? null : { atUs, timer: this.#parts.clock.setTimer(atUs, look) };
+  }
+
+  #lookIfDue(): void {
+    if (this.#wake !== null && this.#parts.clock.nowUs() >= this.#wake.atUs) {
+      this.#step({ type: 'look' });
+    }
+  }
+
+  #perform(effect: CandidacyEffect): void {
+    switch (effect.type) {
+      case 'propose': {
+        const { change } = effect;
+        return this.#parts.proposer.submit({
+          change,
+          done: (isApplied, sentUs) => this.#step({ type: 'answered', change, isApplied, sentUs }),
+        });
+      }
+      case 'begin':
+        return this.#begin(effect.token);
+      case 'abort': {
+        const reason = this.#stopReason ?? termEnded(this.#options.name, effect.why);
+        this.#term?.watch?.cancel();
+        return this.#term?.controller.abort(reason);
+      }
+      case 'end':
+        return this.#options.onEnd();
+    }
+  }
+
+  #begin(token: number): void {
+    const { applied, clock } = this.#parts;
+    const controller = new AbortController();
+    const look = (): void => this.#lookIfDue();
+    this.#term = { controller, watch: clock.onResume?.(look) };
+    const cluster = applied.machine.upgrade.identity ?? '';
+    const term = termOf({ name: this.#options.name, token, cluster }, controller.signal, look);
+    void Promise.resolve().then(() => this.#run(term));
+  }
+
+  async #run(term: Term): Promise<void> {
+    const { name, callback } = this.#options;
+    const { signal } = term;
+    let hasFailed = false;
+    try {
+      // A listener would never hear of an abort that came before the callback.
+      if (!signal.aborted) await callback(term);
+    } catch (thrown) {
+      this.logChanged();
+      hasFailed = !isCausedByEnd(thrown, signal);
+      if (hasFailed) this.#parts.onException(handlerFailed(`the holder of "${name}"`, thrown));
+    }
+    this.#step({ type: 'returned', hasFailed });
+  }
+}

@@ -1,0 +1,136 @@
+/** `node.elect`: checks the arguments, and keeps one candidate for each name. */
+import type { ElectOptions, Term } from '../../../api.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import { CLEAN_UP_US } from '../../../protocols/elections/candidacy.ts';
+import { LEASE_LIMITS } from '../../../protocols/ownership/collections/types.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { accept, callable, type Form, record } from '../../../util/input/form.ts';
+import { whole } from '../../../util/input/number.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import { acceptCallOptions } from '../call-options.ts';
+import { collectionName } from '../documents/arguments.ts';
+import type { EmbedderParts } from '../parts.ts';
+import { Candidate, type CandidateParts } from './candidate.ts';
+import { noLeasesUnderPbft } from './obstacles.ts';
+import { LeaseProposer } from './proposer.ts';
+
+/** A term then ends before a call on documents times out because its host is cut off. */
+const DEFAULT_TTL_MS = 10_000;
+const TTL = whole({ min: 100, max: LEASE_LIMITS.ttlMs });
+const STOP_US = CLEAN_UP_US + 500_000;
+
+const option: Form<unknown> = {
+  allowed: 'ttlMs or signal',
+  read: (key) => (key === 'ttlMs' || key === 'signal' ? key : null),
+};
+
+export class Elections {
+  readonly #parts: CandidateParts;
+  /** By name: the active candidate, and at most one that waits for it to end. */
+  readonly #candidates = new Map<string, readonly Candidate[]>();
+  /** Each resolves the promise of a call. */
+  readonly #open = new Set<() => void>();
+  #isLookDue = false;
+  #isStopped = false;
+
+  constructor(parts: ProtocolParts, { onException }: EmbedderParts) {
+    const { self, applied, clock } = parts;
+    this.#parts = { self, applied, clock, onException, proposer: new LeaseProposer(parts) };
+    applied.entryListeners.push(() => this.#logChanged());
+  }
+
+  elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void> {
+    accept(collectionName, 'the name of an election', name);
+    const { ttlMs, signal } = acceptOptions(options);
+    accept(callable, `the callback of the election "${name}"`, callback);
+    if (this.#isStopped || signal?.aborted) return Promise.resolve();
+    this.#checkRoom(name);
+    return new Promise((resolve) => {
+      const withdraw = (): void => candidate.withdraw();
+      const finish = (): void => {
+        signal?.removeEventListener('abort', withdraw);
+        this.#open.delete(finish);
+        resolve();
+      };
+      const onEnd = (): void => {
+        const others = this.#named(name).filter((each) => each !== candidate);
+        this.#keep(name, others);
+        finish();
+      };
+      const candidate = new Candidate(this.#parts, { name, ttlMs, callback, onEnd });
+      this.#open.add(finish);
+      signal?.addEventListener('abort', withdraw, { once: true });
+      this.#keep(name, [...this.#named(name), candidate]);
+    });
+  }
+
+  warnings(): readonly string[] {
+    const stuck = [...this.#candidates].filter(([, [active]]) => active?.awaitsCallback);
+    const why = 'the callback of its last term has not returned, although its signal is aborted';
+    return [
+      ...this.#parts.proposer.warnings,
+      ...stuck.map(([name]) => `this host is no candidate for "${name}": ${why}`),
+    ];
+  }
+
+  /** Aborts every term at once, and then waits briefly for the log to take the releases. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    const { self, clock, proposer } = this.#parts;
+    if (this.#open.size > 0 || proposer.isBusy) {
+      const reason = new DwcpError('ERR_DWCP_CLOSED', `node "${self}" was stopped`, {
+        hint: 'Use the node that the next startNode returns.',
+      });
+      const stops = [...this.#candidates.values()].flat().map((each) => each.stop(reason));
+      let limit: Timer | undefined;
+      await new Promise<void>((resolve) => {
+        limit = clock.setTimer(clock.nowUs() + STOP_US, resolve);
+        void Promise.all(stops).then(() => proposer.drain().then(resolve));
+      });
+      limit?.cancel();
+    }
+    proposer.close();
+    for (const finish of this.#open) finish();
+  }
+
+  #checkRoom(name: string): void {
+    if (this.#parts.applied.machine.charter.era.engine === 'pbft') throw noLeasesUnderPbft();
+    if (this.#named(name).some((each) => !each.isWithdrawn)) {
+      throw new DwcpError('ERR_DWCP_USAGE', `this node is already a candidate for "${name}"`, {
+        hint: 'Call elect once for each name, or abort the signal of the earlier call first.',
+      });
+    }
+    if (this.#candidates.has(name) || this.#candidates.size < LEASE_LIMITS.candidacies) return;
+    const why = `this node has its limit of ${LEASE_LIMITS.candidacies} candidacies`;
+    throw new DwcpError('ERR_DWCP_LIMIT', `cannot join the election "${name}": ${why}`, {
+      hint: 'End some through their signal, or let one holder do several jobs.',
+    });
+  }
+
+  #named(name: string): readonly Candidate[] {
+    return this.#candidates.get(name) ?? [];
+  }
+
+  #keep(name: string, candidates: readonly Candidate[]): void {
+    if (candidates.length === 0) this.#candidates.delete(name);
+    else this.#candidates.set(name, candidates);
+    if (!this.#isStopped) candidates[0]?.start();
+  }
+
+  #logChanged(): void {
+    if (this.#candidates.size === 0 || this.#isLookDue) return;
+    this.#isLookDue = true;
+    // The embedder's code must not run inside the state machine.
+    void Promise.resolve().then(() => {
+      this.#isLookDue = false;
+      for (const [active] of this.#candidates.values()) active?.logChanged();
+    });
+  }
+}
+
+function acceptOptions(options: unknown = {}): { ttlMs: number; signal: AbortSignal | undefined } {
+  const given = accept(record, 'the options of elect', options);
+  for (const key of Object.keys(given)) accept(option, 'an option of elect', key);
+  const { ttlMs = DEFAULT_TTL_MS, signal } = given;
+  return { ttlMs: accept(TTL, 'ttlMs', ttlMs), signal: acceptCallOptions({ signal }).signal };
+}

@@ -1,0 +1,122 @@
+/**
+ * Proposes this host's changes of leases, all that wait in one command, and one command at a time.
+ * They take one place in the host's queue for the log, apart from that of the calls on documents.
+ */
+import type { Timer } from '../../../ports/clock.ts';
+import { LEASE_LIMITS, type LeaseChange } from '../../../protocols/ownership/collections/types.ts';
+import type { DwcpError } from '../../../util/errors.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+import { obstacleTo } from './obstacles.ts';
+
+export interface Proposal {
+  readonly change: LeaseChange;
+  /** Not called if a later change of the same lease replaces this one. */
+  readonly done: (isApplied: boolean, sentUs: number) => void;
+}
+
+const RETRY_US = 50_000;
+
+export class LeaseProposer {
+  readonly #parts: ProtocolParts;
+  readonly #waiting = new Map<string, Proposal>();
+  /** The messages of the obstacles that were reported and still exist. */
+  #reported: readonly string[] = [];
+  #sinceUs = 0;
+  #sequence = 0;
+  #isProposing = false;
+  #isClosed = false;
+  #timer: Timer | null = null;
+  #onIdle = (): void => {};
+
+  constructor(parts: ProtocolParts) {
+    this.#parts = parts;
+  }
+
+  get warnings(): readonly string[] {
+    return this.#reported;
+  }
+
+  get isBusy(): boolean {
+    return this.#isProposing || this.#waiting.size > 0;
+  }
+
+  submit(proposal: Proposal): void {
+    const { type, name } = proposal.change;
+    this.#sinceUs ||= this.#parts.clock.nowUs();
+    this.#waiting.delete(name);
+    // Releases outlive their candidacies, so they could pile up. Without one, the lease expires.
+    if (type === 'release' && this.#waiting.size >= LEASE_LIMITS.candidacies) return;
+    this.#waiting.set(name, proposal);
+    this.#lookAfter(0);
+  }
+
+  /** Resolves once everything is answered that can be proposed now. */
+  drain(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onIdle = resolve;
+      this.#lookAfter(0);
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#reported = [];
+    this.#timer?.cancel();
+  }
+
+  #lookAfter(delayUs: number): void {
+    if (this.#isProposing || this.#isClosed) return;
+    const { clock } = this.#parts;
+    this.#timer?.cancel();
+    this.#timer = clock.setTimer(clock.nowUs() + delayUs, () => this.#look());
+  }
+
+  #look(): void {
+    const due: Proposal[] = [];
+    const obstacles: DwcpError[] = [];
+    for (const proposal of this.#waiting.values()) {
+      const obstacle = obstacleTo(proposal.change, this.#sinceUs, this.#parts);
+      if (obstacle === null) due.push(proposal);
+      else if (obstacle === 'passing') continue;
+      else if (proposal.change.type === 'release') this.#waiting.delete(proposal.change.name);
+      else obstacles.push(obstacle);
+    }
+    if (due.length > 0) this.#propose(due);
+    else this.#onIdle();
+    if (this.#waiting.size > 0) this.#lookAfter(RETRY_US);
+    this.#report(obstacles);
+  }
+
+  #propose(due: readonly Proposal[]): void {
+    const { self: host, group, ownership, applied, clock } = this.#parts;
+    const changes = due.map(({ change }) => change);
+    for (const { name } of changes) this.#waiting.delete(name);
+    this.#isProposing = true;
+    this.#sequence += 1;
+    const sequence = this.#sequence;
+    const sentUs = clock.nowUs();
+    const answered = (isOk: boolean): void => {
+      this.#isProposing = false;
+      this.#lookAfter(0);
+      for (const { change, done } of due) {
+        const lease = applied.machine.leases.get(change.name);
+        done(isOk && lease?.host === host && lease.sequence === sequence, sentUs);
+      }
+    };
+    // It has no time limit, so that abandoned commands cannot pile up in the engine.
+    ownership.propose(
+      { type: 'leases', host, bootCount: group.bootCount, sequence, changes },
+      null,
+      (outcome) => void Promise.resolve(outcome.ok && outcome.value.ok).then(answered),
+    );
+  }
+
+  #report(obstacles: readonly DwcpError[]): void {
+    const byText = new Map(obstacles.map((error) => [`${error.message}. ${error.hint}`, error]));
+    const known = this.#reported;
+    this.#reported = [...byText.keys()];
+    for (const [text, error] of byText) {
+      if (!known.includes(text)) this.#parts.view.events$.next({ type: 'fault', error });
+    }
+  }
+}

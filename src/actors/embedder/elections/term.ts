@@ -1,0 +1,56 @@
+/** The signal and the lease of one term, and the errors that its end causes. */
+import type { Lease, Term } from '../../../api.ts';
+import type { TermEnd } from '../../../protocols/elections/candidacy.ts';
+import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
+
+const WHY: Readonly<Record<TermEnd, string>> = {
+  expired: 'this host could not renew it in time',
+  deposed: 'the cluster has ended its term',
+  failed: 'the callback threw',
+  withdrawn: 'the candidacy has ended',
+};
+
+/** With these a call fails when its host loses the lease, is cut off or stops. */
+const CAUSED_BY_END: readonly ErrorCode[] = [
+  ...(['ERR_DWCP_LEASE_LOST', 'ERR_DWCP_CLOSED', 'ERR_DWCP_CANCELLED'] as const),
+  ...(['ERR_DWCP_TIMEOUT', 'ERR_DWCP_NO_QUORUM', 'ERR_DWCP_PEER_UNREACHABLE'] as const),
+];
+
+const signals = new WeakMap<Lease, AbortSignal>();
+
+/**
+ * After a pause of the process, the holder's code may run before any timer. So whoever asks the
+ * signal whether it is aborted first makes `look` read the clock.
+ */
+export function termOf(lease: Lease, signal: AbortSignal, look: () => void): Term {
+  const fresh = (key: keyof AbortSignal): PropertyDescriptor => ({
+    get: () => {
+      if (!Reflect.get(AbortSignal.prototype, 'aborted', signal)) look();
+      return Reflect.get(AbortSignal.prototype, key, signal);
+    },
+  });
+  Object.defineProperties(signal, {
+    aborted: fresh('aborted'),
+    reason: fresh('reason'),
+    throwIfAborted: fresh('throwIfAborted'),
+  });
+  signals.set(lease, signal);
+  return { signal, lease: Object.freeze(lease) };
+}
+
+/** False for a copy of a lease, about which only the log can decide. */
+export function isKnownToBeOver(lease: Lease): boolean {
+  return signals.get(lease)?.aborted === true;
+}
+
+export function termEnded(name: string, why: TermEnd): DwcpError {
+  return new DwcpError('ERR_DWCP_LEASE_LOST', `the lease "${name}" is lost: ${WHY[why]}`, {
+    hint: 'Stop the work of this term. The callback runs again if this host wins another.',
+  });
+}
+
+export function isCausedByEnd(thrown: unknown, signal: AbortSignal): boolean {
+  if (!signal.aborted) return false;
+  if (thrown instanceof DwcpError) return CAUSED_BY_END.includes(thrown.code);
+  return Object(thrown).name === 'AbortError';
+}

@@ -1,0 +1,210 @@
+/**
+ * One host's candidacy for one lease.
+ *
+ *   waiting -> acquiring -> holding -> resigning -> waiting        waiting -> ended
+ *
+ * The holder counts its time from before it proposed its latest renewal, and a candidate from after
+ * it applied that renewal. So the holder's term ends before anyone takes over, unless the rates of
+ * their clocks differ by more than the margin. Guarded writes do not depend on that.
+ */
+import { assert } from '../../util/assert.ts';
+import type { LeaseChange, LeaseRecord } from '../ownership/collections/types.ts';
+import { Phases, type Transitions } from '../phases.ts';
+
+/** The share of its time to live for which a holder trusts a lease. The rest is the margin. */
+const TRUSTED_SHARE = 0.9;
+const RENEWALS_PER_TTL = 3;
+/** How long the callback may clean up before the lease is released anyway. */
+export const CLEAN_UP_US = 500_000;
+const RETRY_US = 100_000;
+const BACK_OFF_MIN_US = 1_000_000;
+const BACK_OFF_MAX_US = 30_000_000;
+/** After a term of this length, earlier failures of the callback no longer count. */
+const STABLE_US = 60_000_000;
+
+export type CandidacyEvent =
+  /** Time has passed, or the log has changed. */
+  | { readonly type: 'look' }
+  /** `sentUs` is a time before the change was first proposed. */
+  | {
+      readonly type: 'answered';
+      readonly change: LeaseChange;
+      readonly isApplied: boolean;
+      readonly sentUs: number;
+    }
+  /** The callback has returned or thrown. */
+  | { readonly type: 'returned'; readonly hasFailed: boolean }
+  | { readonly type: 'withdraw' };
+
+/** `lease` is the record in this host's applied log. */
+export type CandidacyInput = CandidacyEvent & {
+  readonly nowUs: number;
+  readonly lease: LeaseRecord | null;
+};
+
+export type TermEnd = 'expired' | 'deposed' | 'failed' | 'withdrawn';
+
+export type CandidacyEffect =
+  /** It may replace an earlier change that has not been proposed yet. */
+  | { readonly type: 'propose'; readonly change: LeaseChange }
+  /** Run the callback. */
+  | { readonly type: 'begin'; readonly token: number }
+  /** Abort the callback's signal. */
+  | { readonly type: 'abort'; readonly why: TermEnd }
+  | { readonly type: 'end' };
+
+export interface CandidacyOptions {
+  readonly host: string;
+  readonly name: string;
+  readonly ttlMs: number;
+}
+
+type Phase = 'waiting' | 'acquiring' | 'holding' | 'resigning' | 'ended';
+
+const TRANSITIONS: Transitions<Phase> = {
+  waiting: ['acquiring', 'ended'],
+  acquiring: ['holding', 'resigning', 'waiting'],
+  holding: ['resigning'],
+  resigning: ['waiting'],
+  ended: [],
+};
+
+export class Candidacy {
+  readonly #options: CandidacyOptions;
+  readonly #ttlUs: number;
+  readonly #phase = new Phases<Phase>('a candidacy', TRANSITIONS, 'waiting');
+  #effects: CandidacyEffect[] = [];
+  /** The latest revision of the lease, and when this host first saw it. */
+  #seen = { revision: 0, sinceUs: 0 };
+  #term = { token: 0, beganUs: 0, untilUs: 0 };
+  /** The change whose answer is awaited. */
+  #proposed: LeaseChange | null = null;
+  /** The earliest time for this phase's next proposal. */
+  #dueUs = 0;
+  #backOff = { untilUs: 0, nextUs: BACK_OFF_MIN_US };
+  #wakeUs: number | null = null;
+  #isCallbackRunning = false;
+  #isWithdrawn = false;
+
+  constructor(options: CandidacyOptions) {
+    this.#options = options;
+    this.#ttlUs = options.ttlMs * 1000;
+  }
+
+  /** When the next `look` is due, if nothing else happens. */
+  get wakeUs(): number | null {
+    return this.#wakeUs;
+  }
+
+  /** The lease is given up, and only the callback of its term keeps this candidacy from going on. */
+  get awaitsCallback(): boolean {
+    return this.#phase.is('waiting') && this.#isCallbackRunning;
+  }
+
+  step(input: CandidacyInput): readonly CandidacyEffect[] {
+    this.#effects = [];
+    this.#wakeUs = null;
+    const revision = input.lease?.revision ?? 0;
+    if (revision !== this.#seen.revision) this.#seen = { revision, sinceUs: input.nowUs };
+    if (input.type === 'answered' && input.change === this.#proposed) this.#answered(input);
+    if (input.type === 'returned') this.#returned(input);
+    if (input.type === 'withdraw') this.#withdraw();
+    if (this.#phase.is('holding')) this.#hold(input);
+    if (this.#phase.is('resigning')) this.#release(input);
+    if (this.#phase.is('waiting')) this.#wait(input);
+    return this.#effects;
+  }
+
+  #answered({ isApplied, sentUs, nowUs, lease }: CandidacyInput & { type: 'answered' }): void {
+    this.#proposed = null;
+    if (!isApplied) {
+      this.#dueUs = nowUs + RETRY_US;
+      if (this.#phase.is('acquiring')) this.#phase.enter('waiting');
+      return;
+    }
+    assert(lease !== null, 'an applied change is in the log');
+    this.#dueUs = sentUs + Math.floor(this.#ttlUs / RENEWALS_PER_TTL);
+    const untilUs = sentUs + Math.floor(this.#ttlUs * TRUSTED_SHARE);
+    if (this.#phase.is('holding')) {
+      this.#term.untilUs = untilUs;
+    } else if (nowUs >= untilUs) {
+      // The answer came too late for a term. A faster host gets the first try.
+      this.#backOff.untilUs = nowUs + RETRY_US;
+      this.#phase.enter('resigning');
+    } else {
+      this.#term = { token: lease.token, beganUs: nowUs, untilUs };
+      this.#isCallbackRunning = true;
+      this.#phase.enter('holding');
+      this.#effects.push({ type: 'begin', token: lease.token });
+    }
+  }
+
+  #returned({ hasFailed, nowUs }: CandidacyInput & { type: 'returned' }): void {
+    assert(this.#isCallbackRunning, 'only a running callback returns');
+    this.#isCallbackRunning = false;
+    if (!hasFailed) return;
+    const delayUs = nowUs - this.#term.beganUs < STABLE_US ? this.#backOff.nextUs : BACK_OFF_MIN_US;
+    this.#backOff = { untilUs: nowUs + delayUs, nextUs: Math.min(2 * delayUs, BACK_OFF_MAX_US) };
+    if (this.#phase.is('holding')) this.#resign('failed', nowUs);
+  }
+
+  #withdraw(): void {
+    this.#isWithdrawn = true;
+    if (!this.#phase.is('acquiring')) return;
+    this.#proposed = null;
+    this.#phase.enter('resigning');
+  }
+
+  #hold({ nowUs, lease }: CandidacyInput): void {
+    const { host, name } = this.#options;
+    const { token, untilUs } = this.#term;
+    if (this.#isWithdrawn) return this.#resign('withdrawn', nowUs);
+    if (lease?.host !== host || lease.token !== token) return this.#resign('deposed', nowUs);
+    if (nowUs >= untilUs) return this.#resign('expired', nowUs);
+    const mayRenew = this.#proposed === null && nowUs >= this.#dueUs;
+    if (mayRenew) this.#propose({ type: 'renew', name, token });
+    this.#wakeUs = this.#proposed === null ? Math.min(this.#dueUs, untilUs) : untilUs;
+  }
+
+  #resign(why: TermEnd, nowUs: number): void {
+    this.#proposed = null;
+    this.#dueUs = nowUs + CLEAN_UP_US;
+    this.#phase.enter('resigning');
+    this.#effects.push({ type: 'abort', why });
+  }
+
+  #release({ nowUs }: CandidacyInput): void {
+    if (this.#isCallbackRunning && nowUs < this.#dueUs) {
+      this.#wakeUs = this.#dueUs;
+      return;
+    }
+    this.#effects.push({ type: 'propose', change: { type: 'release', name: this.#options.name } });
+    this.#dueUs = nowUs + RETRY_US;
+    this.#phase.enter('waiting');
+  }
+
+  #wait({ nowUs, lease }: CandidacyInput): void {
+    if (this.#isCallbackRunning) return;
+    if (this.#isWithdrawn) {
+      this.#phase.enter('ended');
+      this.#effects.push({ type: 'end' });
+      return;
+    }
+    const { host, name, ttlMs } = this.#options;
+    // This host knows that it has no term, so it need not wait for a lease in its own name.
+    const isFree = lease === null || lease.host === host;
+    const expiresUs = isFree ? 0 : this.#seen.sinceUs + lease.ttlMs * 1000;
+    const atUs = Math.max(expiresUs, this.#dueUs, this.#backOff.untilUs);
+    if (nowUs < atUs) {
+      this.#wakeUs = atUs;
+      return;
+    }
+    this.#phase.enter('acquiring');
+    this.#propose({ type: 'acquire', name, ttlMs, ifRevision: this.#seen.revision });
+  }
+
+  #propose(change: LeaseChange): void {
+    this.#proposed = change;
+    this.#effects.push({ type: 'propose', change });
+  }
+}

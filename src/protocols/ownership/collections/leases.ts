@@ -1,0 +1,132 @@
+/**
+ * The leases of the embedder's elections, as part of the replicated state.
+ *
+ * The log knows no time. A host takes a lease over by naming the revision that it has watched for
+ * long enough, and every renewal makes a new revision. A token is the revision that began a term,
+ * so none is used twice.
+ */
+import type { ByteReader, ByteWriter } from '../bytes.ts';
+import {
+  LEASE_LIMITS,
+  type LeaseChange,
+  type LeaseCommand,
+  type LeaseId,
+  type LeaseRecord,
+  RECOVERY_GAP,
+} from './types.ts';
+
+export interface LeaseSurroundings {
+  readonly clusterId: () => string | null;
+  /** Counts the forced recoveries that this state has been through. */
+  readonly recoveries: () => number;
+}
+
+export class Leases {
+  readonly #cluster: LeaseSurroundings;
+  #byName = new Map<string, LeaseRecord>();
+  #lastRevision = 0;
+
+  constructor(cluster: LeaseSurroundings) {
+    this.#cluster = cluster;
+  }
+
+  /** The same object until the lease changes. */
+  get(name: string): LeaseRecord | null {
+    return this.#byName.get(name) ?? null;
+  }
+
+  holderOf(name: string): string | null {
+    return this.get(name)?.host ?? null;
+  }
+
+  isHeld({ name, token, cluster }: LeaseId): boolean {
+    const lease = this.get(name);
+    return lease?.token === token && lease.host !== null && cluster === this.#cluster.clusterId();
+  }
+
+  hasRoomFor(name: string): boolean {
+    const fits = this.#byName.has(name) || this.#byName.size < LEASE_LIMITS.leases;
+    return fits || this.#firstRevoked() !== undefined;
+  }
+
+  apply(command: LeaseCommand): void {
+    for (const change of command.changes) this.#change(command, change);
+  }
+
+  /** Ends the terms of these hosts. The records stay, so that candidates still wait their time. */
+  revoke(isGone: (host: string) => boolean): void {
+    for (const [name, lease] of this.#byName) {
+      if (lease.host !== null && isGone(lease.host))
+        this.#byName.set(name, { ...lease, host: null });
+    }
+  }
+
+  /** For a forced recovery: the lost log may have had later terms, and later renewals. */
+  renumber(): void {
+    if (this.#lastRevision > 0) this.#lastRevision += RECOVERY_GAP;
+    for (const [name, lease] of this.#byName) {
+      this.#byName.set(name, { ...lease, host: null, revision: this.#nextRevision() });
+    }
+  }
+
+  #change({ host, sequence }: LeaseCommand, change: LeaseChange): void {
+    const { name } = change;
+    const lease = this.get(name);
+    const isOwn = lease?.host === host;
+    // A repeated or overtaken command must not end the term that a later one began.
+    if (isOwn && sequence <= lease.sequence) return;
+    if (change.type === 'release') {
+      if (isOwn) this.#byName.delete(name);
+    } else if (change.type === 'renew') {
+      if (!isOwn || lease.token !== change.token) return;
+      this.#byName.set(name, { ...lease, sequence, revision: this.#nextRevision() });
+    } else if (lease === null ? this.#makeRoom() : isOwn || lease.revision === change.ifRevision) {
+      const token = this.#nextRevision();
+      this.#byName.set(name, { host, token, revision: token, sequence, ttlMs: change.ttlMs });
+    }
+  }
+
+  /** A revoked lease for which no host is a candidate would otherwise keep its place forever. */
+  #makeRoom(): boolean {
+    if (this.#byName.size < LEASE_LIMITS.leases) return true;
+    const revoked = this.#firstRevoked();
+    return revoked !== undefined && this.#byName.delete(revoked);
+  }
+
+  #firstRevoked(): string | undefined {
+    for (const [name, { host }] of this.#byName) if (host === null) return name;
+    return undefined;
+  }
+
+  #nextRevision(): number {
+    // Even before the first lease, a log that a recovery replaced may have used tokens.
+    this.#lastRevision ||= this.#cluster.recoveries() * RECOVERY_GAP;
+    this.#lastRevision += 1;
+    return this.#lastRevision;
+  }
+
+  /** The map's order follows from the log, so it is the same on every replica. */
+  write(writer: ByteWriter): void {
+    writer.number(this.#lastRevision);
+    writer.list([...this.#byName], ([name, { host, token, revision, sequence, ttlMs }]) => {
+      writer.name(name).optional(host, (each) => writer.name(each));
+      writer.number(token).number(revision).number(sequence).number(ttlMs);
+    });
+  }
+
+  /** `reader` is null for a snapshot without leases. */
+  read(reader: ByteReader | null): void {
+    this.#lastRevision = reader?.number() ?? 0;
+    this.#byName = new Map(reader?.list(() => [reader.name(), readRecord(reader)] as const));
+  }
+}
+
+function readRecord(reader: ByteReader): LeaseRecord {
+  return {
+    host: reader.optional(() => reader.name()),
+    token: reader.number(),
+    revision: reader.number(),
+    sequence: reader.number(),
+    ttlMs: reader.number(),
+  };
+}
