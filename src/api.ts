@@ -1,7 +1,7 @@
 /** The public interface of a running node, as `startNode` in `src/index.ts` returns it. */
 
 import type { Observable } from 'rxjs';
-import type { ActorHandle, ActorType } from './api/actors.ts';
+import type { ActorAddress, ActorHandle, ActorType } from './api/actors.ts';
 import type { Documents, DocumentsOptions } from './api/documents.ts';
 import type {
   ClaimReceipt,
@@ -169,10 +169,10 @@ export interface DwcpNode extends AsyncDisposable {
   readonly vms: Vms;
   /** libvirt's domains. `adopt(libvirtGuest(...))` makes one a VM of the cluster. */
   readonly domains: Domains;
-  /** One of the embedder's actors, on `host` or else on this host. */
+  /** One of the embedder's actors, on `host` or else on this host. `host` may name a role. */
   actor<Message, Reply = void>(
     type: ActorType<Message, Reply>,
-    host?: string,
+    host?: ActorAddress,
   ): ActorHandle<Message, Reply>;
   /** A collection of the embedder's documents in the replicated log. */
   documents<T>(collection: string, options: DocumentsOptions<T>): Documents<T>;

@@ -55,6 +55,12 @@ export interface MessageContext<Message, Reply = void> extends ActorTools<Messag
 }
 
 /**
+ * A host's name, or a role: the owner of a VM, or the holder of an election's lease. A role is
+ * looked up for each message, and a host that does not have it by then never handles the message.
+ */
+export type ActorAddress = string | { readonly ownerOf: string } | { readonly holderOf: string };
+
+/**
  * An actor on one host. A message is delivered at most once, and those from one host arrive in the
  * order in which they were sent.
  */

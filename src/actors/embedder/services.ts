@@ -4,6 +4,7 @@ import type { Protocol } from '../protocols.ts';
 import { EmbedderActors } from './actors/facade.ts';
 import { EmbedderDocuments } from './documents/facade.ts';
 import type { EmbedderParts } from './parts.ts';
+import { StartupGate, startupGates } from './startup-gate.ts';
 import { EmbedderStreams, type StreamsSettings } from './streams/facade.ts';
 
 export type EmbedderApi = Pick<DwcpNode, 'actor' | 'documents' | 'streams'>;
@@ -11,6 +12,7 @@ export type EmbedderApi = Pick<DwcpNode, 'actor' | 'documents' | 'streams'>;
 export class EmbedderServices {
   /** Pass these to `spawnNode`. */
   readonly protocols: readonly Protocol[];
+  readonly #gate = new StartupGate();
   readonly #actors: EmbedderActors;
   readonly #documents = new EmbedderDocuments();
   readonly #streams: EmbedderStreams;
@@ -26,6 +28,7 @@ export class EmbedderServices {
 
   /** Returns the public interface. The embedder's actors start after the current call stack. */
   start(parts: EmbedderParts): EmbedderApi {
+    startupGates.set(parts.node, this.#gate);
     return {
       actor: this.#actors.start(parts),
       documents: this.#documents.start(parts),

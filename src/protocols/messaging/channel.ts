@@ -104,7 +104,7 @@ export class ActorChannel {
   #send(subject: Subject, payload: Uint8Array): ChannelEffect[] {
     if (this.#phase.is('older')) return [{ type: 'answered', subject, answer: OLDER }];
     if (this.#phase.is('broken')) return [{ type: 'answered', subject, answer: BROKEN }];
-    const record = encoded({ actor: subject.actor, ask: subject.ask, payload });
+    const record = encoded({ ...subject, payload });
     if (this.#queue.offer({ record, subject, tick: this.#tick })) return [];
     return [{ type: 'answered', subject, answer: FULL }];
   }
@@ -126,8 +126,8 @@ export class ActorChannel {
     if (records === null || records.some(({ actor }) => actor.length > NAME_LENGTH_MAX)) {
       return this.#end('broken', BROKEN);
     }
-    return records.flatMap(({ kind, actor, ask, payload, code, why }): ChannelEffect[] => {
-      const subject = { actor, ask };
+    return records.flatMap(({ kind, actor, ask, payload, code, why, role }): ChannelEffect[] => {
+      const subject = { actor, ask, ...(role && { role: role as dwcp.ActorRole }) };
       if (kind === Kind.MESSAGE) {
         return [{ type: 'deliver', session: this.#session, subject, payload: bytesOf(payload) }];
       }

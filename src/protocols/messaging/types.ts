@@ -11,10 +11,18 @@ export const NAME_LENGTH_MAX = 128;
 /** The `ask` of a message that expects no reply. */
 export const TELL = 0;
 
+/** An address that the log resolves to a host, such as the owner of a VM. */
+export interface Role {
+  readonly kind: string;
+  readonly name: string;
+}
+
 /** Identifies a message, so that its answer can be matched to it. */
 export interface Subject {
   readonly actor: string;
   readonly ask: number;
+  /** Only the host with this role may handle it. Such a tell has a number, as an ask does. */
+  readonly role?: Role & { readonly isTell: boolean };
 }
 
 /** An encoded reply, or why there is none. */

@@ -32,7 +32,8 @@ function startHost(context: TestContext, definitions: NonNullable<StartNodeOptio
   });
   const actors = new EmbedderActors(definitions);
   const group = { mayBeMember: (peer: string) => peer === 'b', needLink: () => {} };
-  const parts = { self: 'a', group, view: { events$: new Subject() }, log: () => {} };
+  const applied = { entryListeners: [] };
+  const parts = { self: 'a', group, applied, view: { events$: new Subject() }, log: () => {} };
   const router = (actors.protocols[0] as Protocol).spawn(host, parts as never);
   const exceptions: DwcpError[] = [];
   const onException = (error: DwcpError): void => void exceptions.push(error);

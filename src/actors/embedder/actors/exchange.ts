@@ -4,17 +4,20 @@ import { refusal } from '../../../protocols/messaging/refusal.ts';
 import {
   type Answer,
   QUEUE_LENGTH_MAX,
+  type Role,
   type Subject,
   TELL,
 } from '../../../protocols/messaging/types.ts';
 import type { ActorHost, ActorRef, TellResult } from '../../host/system.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
+import { resolve } from './address.ts';
 import type { AnyActor } from './define.ts';
 import { TellFaults } from './faults.ts';
 import type { Delivery } from './instance.ts';
 import { OpenAsks } from './open-asks.ts';
 import { Peer } from './peer.ts';
+import { NOT_HERE, RoleMail } from './role-mail.ts';
 import { Scheduler } from './scheduler.ts';
 import { Supervisor } from './supervisor.ts';
 
@@ -36,6 +39,7 @@ export class Exchange implements ActorRef<PeerNews> {
   readonly incarnation: number;
   readonly scheduler: Scheduler;
   readonly supervisors: ReadonlyMap<string, Supervisor>;
+  readonly roles: RoleMail;
   readonly #parts: ProtocolParts;
   readonly #faults: TellFaults;
   readonly #local: Route;
@@ -56,16 +60,31 @@ export class Exchange implements ActorRef<PeerNews> {
     });
     this.#local = {
       asks: this.#asksTo(parts.self),
-      send: (subject, payload) => this.#deliver(subject.actor, this.fromSelf(subject, payload)),
+      send: (subject, payload) => this.#deliver(subject, this.fromSelf(subject, payload)),
     };
+    this.roles = new RoleMail({
+      scheduler,
+      resolve: (role) => resolve(role, parts),
+      awaitsLink: (to) => this.#awaitsLink(to),
+      send: (to, { actor, payload, role, isTell }, onAnswer) =>
+        this.ask(to, { actor, role: { ...role, isTell } }, payload, onAnswer),
+    });
+    parts.applied.entryListeners.push(() => this.roles.retry());
   }
 
   tell(news: PeerNews): TellResult {
     this.#peer(news.peer).hear(news);
+    if (news.type === 'linkUp') this.roles.retry();
     return 'accepted';
   }
 
-  send(host: string, actor: string, payload: Uint8Array): void {
+  send(host: string | Role, actor: string, payload: Uint8Array): void {
+    if (typeof host !== 'string') {
+      const onAnswer = (answer: Answer, to: string): void => {
+        if (!(answer instanceof Uint8Array)) this.#faults.report(actor, to, answer);
+      };
+      return this.roles.send({ role: host, actor, payload, isTell: true, onAnswer });
+    }
     const route = this.#routeTo(host);
     if (route === null) this.#faults.report(actor, host, NO_HOST);
     else route.send({ actor, ask: TELL }, payload);
@@ -74,7 +93,7 @@ export class Exchange implements ActorRef<PeerNews> {
   /** Calls `onAnswer` once, unless the returned function is called first. */
   ask(
     host: string,
-    actor: string,
+    subject: Omit<Subject, 'ask'>,
     payload: Uint8Array,
     onAnswer: (answer: Answer) => void,
   ): () => void {
@@ -89,7 +108,7 @@ export class Exchange implements ActorRef<PeerNews> {
       settle(route === null ? NO_HOST : TOO_MANY);
       return () => {};
     }
-    route.send({ actor, ask }, payload);
+    route.send({ ...subject, ask }, payload);
     return () => route.asks.forget(ask);
   }
 
@@ -98,10 +117,27 @@ export class Exchange implements ActorRef<PeerNews> {
     return { from: this.#parts.self, payload, isAsk: subject.ask !== TELL, answer };
   }
 
-  #deliver(actor: string, delivery: Delivery): void {
+  #deliver({ actor, role }: Subject, delivery: Delivery): void {
     const supervisor = this.supervisors.get(actor);
-    if (supervisor === undefined) delivery.answer(NO_ACTOR);
-    else supervisor.deliver(delivery);
+    if (supervisor === undefined) return delivery.answer(NO_ACTOR);
+    if (role === undefined) return supervisor.deliver(delivery);
+    // The role may pass to another host while the message is in the mailbox.
+    const admit = (): boolean => {
+      const found = resolve(role, this.#parts);
+      const isHere = 'host' in found && found.host === this.#parts.self;
+      if (!isHere) delivery.answer(NOT_HERE);
+      // Deferred, so that the refusal of a tell that cannot be decoded comes first.
+      else if (role.isTell) this.scheduler.defer(() => delivery.answer(new Uint8Array()));
+      return isHere;
+    };
+    supervisor.deliver({ ...delivery, isAsk: !role.isTell, admit });
+  }
+
+  #awaitsLink(host: string): boolean {
+    const { self, group } = this.#parts;
+    if (host === self || this.#peers.get(host)?.isLinked || !group.mayBeMember(host)) return false;
+    group.needLink(host);
+    return true;
   }
 
   #routeTo(host: string): Route | null {
@@ -119,7 +155,7 @@ export class Exchange implements ActorRef<PeerNews> {
       scheduler: this.scheduler,
       group: this.#parts.group,
       onUnused: () => void (this.#peers.get(host) === peer && this.#peers.delete(host)),
-      deliver: (actor, delivery) => this.#deliver(actor, delivery),
+      deliver: (subject, delivery) => this.#deliver(subject, delivery),
     });
     this.#peers.set(host, peer);
     return peer;

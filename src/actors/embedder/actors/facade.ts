@@ -1,20 +1,21 @@
 /** `node.actor`: checks and encodes what the embedder sends, and turns answers into promises. */
 import type { ActorHandle, ActorType, DwcpNode } from '../../../api.ts';
 import { refusal, refusalError } from '../../../protocols/messaging/refusal.ts';
-import { type Answer, TELL } from '../../../protocols/messaging/types.ts';
+import { type Answer, type Role, TELL } from '../../../protocols/messaging/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
-import { accept } from '../../../util/input/form.ts';
-import { nodeId } from '../../../util/input/name.ts';
-import type { OpenCalls } from '../../../util/open-calls.ts';
+import type { CallOptions, OpenCalls } from '../../../util/open-calls.ts';
 import type { Protocol } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
+import { startupGates } from '../startup-gate.ts';
+import { acceptAddress, describeAddress } from './address.ts';
 import { decode, encode } from './codec.ts';
 import { type AnyActor, checkActors, checkType } from './define.ts';
 import { Exchange } from './exchange.ts';
 import { PREFIX } from './peer.ts';
+import type { RoleMessage } from './role-mail.ts';
 
 const ASK_TIMEOUT_MS = 30_000;
 
@@ -45,6 +46,15 @@ export class EmbedderActors {
         fromSelf: (payload) => exchange.fromSelf(subject, payload),
       });
     }
+    if (this.#definitions.length > 0) {
+      // Jobs run in order, so this one follows every `initialState`.
+      const release = startupGates.get(node)?.hold();
+      const runOnce = (): boolean => {
+        release?.();
+        return false;
+      };
+      exchange.scheduler.schedule({ runOnce });
+    }
     return (type, host = node.id) => {
       checkType(type);
       return handleOf(exchange, calls, type, host);
@@ -56,11 +66,11 @@ function handleOf<Message, Reply>(
   exchange: Exchange,
   calls: OpenCalls,
   type: ActorType<Message, Reply>,
-  host: string,
+  address: unknown,
 ): ActorHandle<Message, Reply> {
   const { name } = type;
   const what = `the message to actor "${name}"`;
-  accept(nodeId, `the host of actor "${name}"`, host);
+  const host = acceptAddress(name, address);
   return {
     tell(message) {
       if (exchange.scheduler.isStopped) {
@@ -72,13 +82,15 @@ function handleOf<Message, Reply>(
     },
     async ask(message, options) {
       const payload = encode(type.message, message, what);
+      const accepted = acceptCallOptions(options, ASK_TIMEOUT_MS);
+      if (typeof host !== 'string') return askRole(exchange, calls, type, host, payload, accepted);
       let forget = (): void => {};
       try {
         const answer = await calls.begin<Answer>(
           (done) => {
-            forget = exchange.ask(host, name, payload, (given) => done(succeeded(given)));
+            forget = exchange.ask(host, { actor: name }, payload, (given) => done(succeeded(given)));
           },
-          acceptCallOptions(options, ASK_TIMEOUT_MS),
+          accepted,
         );
         return replyOf(type, host, answer);
       } finally {
@@ -86,6 +98,28 @@ function handleOf<Message, Reply>(
       }
     },
   };
+}
+
+async function askRole<Reply>(
+  { roles }: Exchange,
+  calls: OpenCalls,
+  type: ActorType<unknown, Reply>,
+  role: Role,
+  payload: Uint8Array,
+  options: CallOptions,
+): Promise<Reply> {
+  let message: RoleMessage | undefined;
+  const answered = calls.begin<{ readonly answer: Answer; readonly to: string }>((done) => {
+    const onAnswer = (answer: Answer, to: string): void => done(succeeded({ answer, to }));
+    message = { role, actor: type.name, payload, isTell: false, onAnswer };
+    roles.send(message);
+  }, options);
+  const { answer, to } = await answered.catch((error: unknown) => {
+    const late = message && roles.withdraw(message);
+    const isLate = late && error instanceof DwcpError && error.code === 'ERR_DWCP_TIMEOUT';
+    throw isLate ? refusalError(type.name, describeAddress(role), late) : error;
+  });
+  return replyOf(type, to, answer);
 }
 
 function replyOf<Reply>(type: ActorType<unknown, Reply>, host: string, answer: Answer): Reply {

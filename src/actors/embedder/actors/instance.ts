@@ -15,6 +15,8 @@ export interface Delivery {
   readonly isAsk: boolean;
   /** Called at most once. A tell is answered only with a refusal. */
   readonly answer: (answer: Answer) => void;
+  /** Call it just before the handler. If it returns false, it has refused the message. */
+  readonly admit?: () => boolean;
 }
 
 export interface InstanceParts {

@@ -21,7 +21,7 @@ export interface PeerParts {
   readonly group: Pick<ProtocolGroup, 'needLink' | 'mayBeMember'>;
   /** The peer has no link, and nothing waits for one. */
   readonly onUnused: () => void;
-  readonly deliver: (actor: string, delivery: Delivery) => void;
+  readonly deliver: (subject: Subject, delivery: Delivery) => void;
 }
 
 export class Peer {
@@ -36,6 +36,10 @@ export class Peer {
   constructor(parts: PeerParts) {
     this.#parts = parts;
     this.asks = parts.asks;
+  }
+
+  get isLinked(): boolean {
+    return this.#link !== null;
   }
 
   /** No message waits for the link, and no ask for its answer. */
@@ -96,7 +100,7 @@ export class Peer {
         return this.asks.refuseAll(effect.refusal);
       case 'deliver': {
         const { session, subject, payload } = effect;
-        return this.#parts.deliver(subject.actor, {
+        return this.#parts.deliver(subject, {
           from: this.#parts.host,
           payload,
           isAsk: subject.ask !== TELL,

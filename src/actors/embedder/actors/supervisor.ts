@@ -66,7 +66,7 @@ export class Supervisor implements Job {
       this.#startInstance(this.#parts);
     } else {
       const delivery = this.#take(this.#parts);
-      if (delivery !== null) this.#instance.handle(delivery);
+      if (delivery !== null && delivery.admit?.() !== false) this.#instance.handle(delivery);
     }
     return this.#mailbox.size > 0;
   }

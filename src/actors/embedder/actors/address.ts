@@ -1,0 +1,79 @@
+/** Addresses that name a role instead of a host, and who has each role according to the log. */
+import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
+import type { Role } from '../../../protocols/messaging/types.ts';
+import { accept, type Form, record } from '../../../util/input/form.ts';
+import { guestName, nodeId } from '../../../util/input/name.ts';
+import type { ProtocolParts } from '../../protocols.ts';
+
+export type Resolution =
+  | { readonly host: string }
+  /** Why no host is known yet. The message waits. */
+  | { readonly waits: string }
+  | { readonly refusal: Refusal };
+
+type Log = ProtocolParts['applied']['machine'];
+
+interface Resolver {
+  readonly name: Form<string>;
+  /** As in `the owner of "web"`. */
+  readonly noun: string;
+  readonly resolve: (name: string, log: Log) => Resolution;
+}
+
+const RESOLVERS: Readonly<Record<string, Resolver>> = {
+  ownerOf: {
+    name: guestName,
+    noun: 'owner',
+    resolve: (vm, log) => {
+      const host = log.get(vm)?.owner;
+      return host === undefined ? { refusal: NO_VM } : { host };
+    },
+  },
+  holderOf: {
+    name: guestName,
+    noun: 'holder',
+    resolve: () => ({ waits: 'no host holds it' }),
+  },
+};
+
+const NO_VM = refusal(
+  'ERR_DWCP_GUEST_UNKNOWN',
+  'no host owns a VM of that name: it is stopped, or does not exist',
+);
+const NO_ROLE = refusal('ERR_DWCP_FEATURE', 'that host does not know this kind of address');
+
+const oneRole: Form<readonly [string, Resolver, unknown]> = {
+  allowed: 'the name of a host, { ownerOf: vm } or { holderOf: name }',
+  read: (value) => {
+    const [first, ...others] = Object.entries(record.read(value) ?? {});
+    const resolver = first && others.length === 0 ? resolverOf(first[0]) : undefined;
+    return first && resolver ? [first[0], resolver, first[1]] : null;
+  },
+};
+
+/** Checks the second argument of `node.actor`. */
+export function acceptAddress(actor: string, address: unknown): string | Role {
+  const what = `the host of actor "${actor}"`;
+  if (record.read(address) === null) return accept(nodeId, what, address);
+  const [kind, resolver, name] = accept(oneRole, what, address);
+  return { kind, name: accept(resolver.name, `${kind} of actor "${actor}"`, name) };
+}
+
+export function describeAddress(address: string | Role): string {
+  if (typeof address === 'string') return address;
+  return `the ${resolverOf(address.kind)?.noun} of "${address.name}"`;
+}
+
+export function resolve(
+  { kind, name }: Role,
+  { ownership, applied }: Pick<ProtocolParts, 'ownership' | 'applied'>,
+): Resolution {
+  // While the log is being replayed, it names hosts that had the role long ago.
+  if (ownership.hasCaughtUp?.() === false)
+    return { waits: "this host has not caught up with the cluster's log" };
+  return resolverOf(kind)?.resolve(name, applied.machine) ?? { refusal: NO_ROLE };
+}
+
+function resolverOf(kind: string): Resolver | undefined {
+  return Object.hasOwn(RESOLVERS, kind) ? RESOLVERS[kind] : undefined;
+}

@@ -1,0 +1,156 @@
+/**
+ * Sends the messages that are addressed to a role. Each waits here until the role's host is known
+ * and linked. It is sent again only if a host has refused it before the handler, for not having the
+ * role, so it is still handled at most once.
+ */
+import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
+import {
+  type Answer,
+  QUEUE_BOUNDS,
+  QUEUE_BYTES_MAX,
+  QUEUE_LENGTH_MAX,
+  type Role,
+} from '../../../protocols/messaging/types.ts';
+import { describeAddress, type Resolution } from './address.ts';
+import type { Scheduler } from './scheduler.ts';
+
+export interface RoleMessage {
+  readonly role: Role;
+  readonly actor: string;
+  readonly payload: Uint8Array;
+  readonly isTell: boolean;
+  /** A tell gets an empty reply when its handler starts. `to` is for error messages. */
+  readonly onAnswer: (answer: Answer, to: string) => void;
+}
+
+export interface RoleMailParts {
+  readonly scheduler: Scheduler;
+  readonly resolve: (role: Role) => Resolution;
+  /** Asks for the link to `host`, and returns true while it is down. */
+  readonly awaitsLink: (host: string) => boolean;
+  /** Returns a function that stops waiting for the answer. */
+  readonly send: (
+    host: string,
+    message: RoleMessage,
+    onAnswer: (answer: Answer) => void,
+  ) => () => void;
+}
+
+/** The open messages for one role, oldest first. */
+interface Queue {
+  readonly key: string;
+  readonly role: Role;
+  /** The value is null while the message waits here, and otherwise forgets its answer. */
+  readonly open: Map<RoleMessage, (() => void) | null>;
+  /** Why some of them wait, or null if none does. */
+  obstacle: string | null;
+}
+
+export const NOT_HERE: Refusal = refusal('ERR_DWCP_NOT_OWNER', 'that host does not have the role');
+const FULL = refusal('ERR_DWCP_LIMIT', `too many messages to roles are open (${QUEUE_BOUNDS})`);
+const TICK_US = 100_000;
+const TELL_WAIT_US = 30_000_000;
+
+export class RoleMail {
+  readonly #parts: RoleMailParts;
+  readonly #queues = new Map<string, Queue>();
+  readonly #tellDeadlinesUs = new Map<RoleMessage, number>();
+  #count = 0;
+  #bytes = 0;
+  #isTicking = false;
+
+  constructor(parts: RoleMailParts) {
+    this.#parts = parts;
+  }
+
+  send(message: RoleMessage): void {
+    const { role, payload } = message;
+    const { scheduler } = this.#parts;
+    if (this.#count >= QUEUE_LENGTH_MAX || this.#bytes + payload.length > QUEUE_BYTES_MAX)
+      return this.#refuse(message, FULL);
+    const key = keyOf(role);
+    const queue = this.#queues.get(key) ?? { key, role, open: new Map(), obstacle: null };
+    this.#queues.set(key, queue);
+    queue.open.set(message, null);
+    this.#count += 1;
+    this.#bytes += payload.length;
+    if (message.isTell) this.#tellDeadlinesUs.set(message, scheduler.nowUs() + TELL_WAIT_US);
+    this.#keepTicking();
+    if (queue.obstacle === null) this.#dispatch(queue, [message]);
+  }
+
+  /** Gives a message up. Returns the error of its time-out, if it was still waiting here. */
+  withdraw(message: RoleMessage): Refusal | null {
+    const queue = this.#queues.get(keyOf(message.role));
+    const forget = queue?.open.get(message);
+    if (queue === undefined || forget === undefined) return null;
+    queue.open.delete(message);
+    if (queue.open.size === 0) this.#queues.delete(queue.key);
+    this.#tellDeadlinesUs.delete(message);
+    this.#count -= 1;
+    this.#bytes -= message.payload.length;
+    forget?.();
+    if (forget !== null) return null;
+    return refusal('ERR_DWCP_TIMEOUT', `it was not delivered in time, because ${queue.obstacle}`);
+  }
+
+  /** Call it when the log or a link has changed. */
+  retry(): void {
+    for (const queue of this.#queues.values())
+      if (queue.obstacle !== null) this.#dispatch(queue, queue.open.keys());
+  }
+
+  #dispatch(queue: Queue, messages: Iterable<RoleMessage>): void {
+    const found = this.#parts.resolve(queue.role);
+    if ('waits' in found) queue.obstacle = found.waits;
+    else if ('host' in found && this.#parts.awaitsLink(found.host))
+      queue.obstacle = `${found.host} is unreachable`;
+    else {
+      queue.obstacle = null;
+      for (const message of [...messages].filter((each) => queue.open.get(each) === null)) {
+        if ('host' in found) this.#transmit(queue, message, found.host);
+        else this.#refuse(message, found.refusal);
+      }
+    }
+  }
+
+  #transmit(queue: Queue, message: RoleMessage, host: string): void {
+    const forget = this.#parts.send(host, message, (answer) => {
+      if (!queue.open.has(message)) return;
+      if (!(answer instanceof Uint8Array) && answer.code === NOT_HERE.code) {
+        queue.open.set(message, null);
+        queue.obstacle = `${host} and this host disagree about who that is`;
+        return;
+      }
+      this.withdraw(message);
+      message.onAnswer(answer, `${host}, ${describeAddress(message.role)},`);
+    });
+    queue.open.set(message, forget);
+  }
+
+  /** Deferred, because a caller that retries at once would never let the event loop turn. */
+  #refuse(message: RoleMessage, refused: Refusal): void {
+    this.withdraw(message);
+    this.#parts.scheduler.defer(() => message.onAnswer(refused, describeAddress(message.role)));
+  }
+
+  #keepTicking(): void {
+    if (this.#isTicking || this.#count === 0) return;
+    const { scheduler } = this.#parts;
+    this.#isTicking = true;
+    scheduler.setTimer('roles', TICK_US, () => {
+      this.#isTicking = false;
+      for (const [message, deadlineUs] of this.#tellDeadlinesUs) {
+        if (deadlineUs > scheduler.nowUs()) break;
+        const late = this.withdraw(message);
+        if (late !== null) this.#refuse(message, late);
+      }
+      this.retry();
+      this.#keepTicking();
+    });
+  }
+}
+
+function keyOf({ kind, name }: Role): string {
+  return `${kind} ${name}`;
+}
