@@ -19,6 +19,7 @@ export type * from './api/actors.ts';
 export type * from './api/agent.ts';
 export type * from './api/documents.ts';
 export type * from './api/each-vm.ts';
+export type * from './api/elections.ts';
 export type {
   IdentityFiles,
   LinkModeRules,

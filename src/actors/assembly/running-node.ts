@@ -112,6 +112,7 @@ export class RunningNode implements DwcpNode {
   readonly actor: DwcpNode['actor'];
   readonly eachVm: DwcpNode['eachVm'];
   readonly documents: DwcpNode['documents'];
+  readonly elect: DwcpNode['elect'];
   readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
   readonly #options: RunningOptions;
@@ -142,6 +143,7 @@ export class RunningNode implements DwcpNode {
     this.actor = embedder.actor;
     this.eachVm = embedder.eachVm;
     this.documents = embedder.documents;
+    this.elect = embedder.elect;
     this.streams = embedder.streams;
     this.recovery = node.recovery.face(this.#calls, this.documents);
     node.ownership.onChange((vm, now) => {
@@ -222,6 +224,7 @@ export class RunningNode implements DwcpNode {
       ...this.#parts.identity.warnings(),
       ...view.fenceWarnings.values(),
       ...unfinishedStops(vms.known),
+      ...this.#parts.embedder.warnings(),
     ];
   }
 
