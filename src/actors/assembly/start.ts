@@ -22,7 +22,6 @@ import { FileShelf } from '../../transports/state/file-shelf.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
-import { holdAdmissions } from '../embedder/startup-gate.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import { rdmaPlan } from '../link/rdma.ts';
 import { encryptionPolicy } from '../link/seal.ts';
@@ -155,7 +154,6 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     const { random, bulk } = parts;
     const onStopping = (): void => identity.stopWatching();
     const running = assembly.start(node, { random, bulk, identity, onStopping, close });
-    const handOver = holdAdmissions(running);
     halt.listener = (error) => running.halt(error);
     const renewing = renewal?.start(node, () => running.reloadIdentity());
     identity.watch(node.view, logger, renewing);
