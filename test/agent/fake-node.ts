@@ -34,6 +34,7 @@ export class FakeNode implements DwcpNode {
   readonly actor = {} as DwcpNode['actor'];
   readonly eachVm = {} as DwcpNode['eachVm'];
   readonly documents = {} as DwcpNode['documents'];
+  readonly elect = {} as DwcpNode['elect'];
   readonly streams = {} as DwcpNode['streams'];
   readonly id = 'a';
   readonly address = { controlPort: 7000, bulkPort: 7001 };

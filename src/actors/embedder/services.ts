@@ -9,7 +9,7 @@ import type { EmbedderParts } from './parts.ts';
 import { StartupGate, startupGates } from './startup-gate.ts';
 import { EmbedderStreams, type StreamsSettings } from './streams/facade.ts';
 
-export type EmbedderApi = Pick<DwcpNode, 'actor' | 'eachVm' | 'documents' | 'streams'>;
+export type EmbedderApi = Pick<DwcpNode, 'actor' | 'eachVm' | 'documents' | 'elect' | 'streams'>;
 
 export class EmbedderServices {
   /** Pass these to `spawnNode`. */
@@ -39,14 +39,18 @@ export class EmbedderServices {
     return {
       actor: this.#actors.start(parts),
       eachVm: this.#eachVm.start(parts),
-      documents: this.#documents.start(parts),
+      ...this.#documents.start(parts),
       streams: this.#streams.start(parts),
     };
   }
 
+  warnings(): readonly string[] {
+    return this.#documents.warnings();
+  }
+
   /** Call it while the links are still up, so that the peers learn of the stop. */
-  stop(): Promise<void> {
+  async stop(): Promise<void> {
     this.#eachVm?.stop();
-    return this.#streams.stop();
+    await Promise.all([this.#documents.stop(), this.#streams.stop()]);
   }
 }
