@@ -21,7 +21,7 @@ const TOPICS = [
     guide: '[embedding](../programming/embedding.md#your-own-actors-documents-and-streams)',
     roots: [
       ...['defineActor', 'ActorDefinition', 'ActorHandle'],
-      ...['Documents', 'DocumentsOptions', 'Streams', 'SharedState'],
+      ...['Documents', 'DocumentsOptions', 'ElectOptions', 'Term', 'Streams', 'SharedState'],
     ],
   },
   {

@@ -4,6 +4,8 @@ import type { Role } from '../../../protocols/messaging/types.ts';
 import { accept, type Form, record } from '../../../util/input/form.ts';
 import { guestName, nodeId } from '../../../util/input/name.ts';
 import type { ProtocolParts } from '../../protocols.ts';
+import { collectionName } from '../documents/arguments.ts';
+import { runningTerms } from '../elections/term.ts';
 
 export type Resolution =
   | { readonly host: string }
@@ -30,9 +32,12 @@ const RESOLVERS: Readonly<Record<string, Resolver>> = {
     },
   },
   holderOf: {
-    name: guestName,
+    name: collectionName,
     noun: 'holder',
-    resolve: () => ({ waits: 'no host holds it' }),
+    resolve: (name, log) => {
+      const host = log.leases.holderOf(name);
+      return host === null ? { waits: 'no host holds it' } : { host };
+    },
   },
 };
 
@@ -72,6 +77,14 @@ export function resolve(
   if (ownership.hasCaughtUp?.() === false)
     return { waits: "this host has not caught up with the cluster's log" };
   return resolverOf(kind)?.resolve(name, applied.machine) ?? { refusal: NO_ROLE };
+}
+
+/** The log names a holder before its callback has begun, and after its signal is aborted. */
+export function isReadyFor(
+  { kind, name }: Role,
+  { applied }: Pick<ProtocolParts, 'applied'>,
+): boolean {
+  return kind !== 'holderOf' || runningTerms.get(applied)?.(name) === true;
 }
 
 function resolverOf(kind: string): Resolver | undefined {

@@ -11,7 +11,7 @@ import {
 import type { ActorHost, ActorRef, TellResult } from '../../host/system.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
-import { resolve } from './address.ts';
+import { isReadyFor, resolve } from './address.ts';
 import type { AnyActor } from './define.ts';
 import { TellFaults } from './faults.ts';
 import type { Delivery } from './instance.ts';
@@ -124,7 +124,8 @@ export class Exchange implements ActorRef<PeerNews> {
     // The role may pass to another host while the message is in the mailbox.
     const admit = (): boolean => {
       const found = resolve(role, this.#parts);
-      const isHere = 'host' in found && found.host === this.#parts.self;
+      const isHere =
+        'host' in found && found.host === this.#parts.self && isReadyFor(role, this.#parts);
       if (!isHere) delivery.answer(NOT_HERE);
       // Deferred, so that the refusal of a tell that cannot be decoded comes first.
       else if (role.isTell) this.scheduler.defer(() => delivery.answer(new Uint8Array()));

@@ -86,12 +86,9 @@ function handleOf<Message, Reply>(
       if (typeof host !== 'string') return askRole(exchange, calls, type, host, payload, accepted);
       let forget = (): void => {};
       try {
-        const answer = await calls.begin<Answer>(
-          (done) => {
-            forget = exchange.ask(host, { actor: name }, payload, (given) => done(succeeded(given)));
-          },
-          accepted,
-        );
+        const answer = await calls.begin<Answer>((done) => {
+          forget = exchange.ask(host, { actor: name }, payload, (given) => done(succeeded(given)));
+        }, accepted);
         return replyOf(type, host, answer);
       } finally {
         forget();

@@ -60,7 +60,9 @@ export function acceptCall(options: unknown): CallOptions {
   return acceptCallOptions(options, DEFAULT_TIMEOUT_MS);
 }
 
-export function acceptWrite(options: unknown = {}): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
+export function acceptWrite(
+  options: unknown = {},
+): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
   // A misspelt `ifRevision` would silently make the write unconditional.
   const { ifRevision, ifHeld, ...others } = accept(record, 'the options', options);
   for (const key of Object.keys(others)) accept(writeOption, 'an option of a write', key);

@@ -37,6 +37,7 @@ export class Candidate {
   #lease: LeaseRecord | null = null;
   #wake: { readonly atUs: number; readonly timer: Timer } | null = null;
   #term: { readonly controller: AbortController; readonly watch: Timer | undefined } | null = null;
+  #runningSignal: AbortSignal | null = null;
   #isStarted = false;
   #isWithdrawn = false;
   #stopReason: DwcpError | null = null;
@@ -50,6 +51,11 @@ export class Candidate {
 
   get isWithdrawn(): boolean {
     return this.#isWithdrawn;
+  }
+
+  /** It reads the clock, so it is right even just after a pause. */
+  get isInTerm(): boolean {
+    return this.#runningSignal?.aborted === false;
   }
 
   get awaitsCallback(): boolean {
@@ -137,6 +143,7 @@ export class Candidate {
   async #run(term: Term): Promise<void> {
     const { name, callback } = this.#options;
     const { signal } = term;
+    this.#runningSignal = signal;
     let hasFailed = false;
     try {
       // A listener would never hear of an abort that came before the callback.

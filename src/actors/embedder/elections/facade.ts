@@ -13,6 +13,7 @@ import type { EmbedderParts } from '../parts.ts';
 import { Candidate, type CandidateParts } from './candidate.ts';
 import { noLeasesUnderPbft } from './obstacles.ts';
 import { LeaseProposer } from './proposer.ts';
+import { runningTerms } from './term.ts';
 
 /** A term then ends before a call on documents times out because its host is cut off. */
 const DEFAULT_TTL_MS = 10_000;
@@ -37,6 +38,7 @@ export class Elections {
     const { self, applied, clock } = parts;
     this.#parts = { self, applied, clock, onException, proposer: new LeaseProposer(parts) };
     applied.entryListeners.push(() => this.#logChanged());
+    runningTerms.set(applied, (name) => this.#named(name)[0]?.isInTerm === true);
   }
 
   elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void> {

@@ -23,7 +23,9 @@ export function obstacleTo(
     if (lacking.length > 0) {
       // The hosts of a new cluster start one after another, which is no fault.
       const isStarting = lacking.every((host) => machine.bootOf(host) === null);
-      return isStarting && clock.nowUs() < sinceUs + FIRST_START_US ? 'passing' : notUpgraded(lacking);
+      return isStarting && clock.nowUs() < sinceUs + FIRST_START_US
+        ? 'passing'
+        : notUpgraded(lacking);
     }
     // A removed voter may run an older release, and must keep its links while its vote is needed.
     const isReconfiguring = applied.status?.isReconfiguring === true;

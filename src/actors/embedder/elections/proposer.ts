@@ -116,7 +116,9 @@ export class LeaseProposer {
     const known = this.#reported;
     this.#reported = [...byText.keys()];
     for (const [text, error] of byText) {
-      if (!known.includes(text)) this.#parts.view.events$.next({ type: 'fault', error });
+      if (known.includes(text)) continue;
+      this.#parts.log({ code: error.code }, text);
+      this.#parts.view.events$.next({ type: 'fault', error });
     }
   }
 }

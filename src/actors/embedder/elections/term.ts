@@ -16,6 +16,9 @@ const CAUSED_BY_END: readonly ErrorCode[] = [
   ...(['ERR_DWCP_TIMEOUT', 'ERR_DWCP_NO_QUORUM', 'ERR_DWCP_PEER_UNREACHABLE'] as const),
 ];
 
+/** For each node's log: whether the callback of an election has a term there right now. */
+export const runningTerms: WeakMap<object, (name: string) => boolean> = new WeakMap();
+
 const signals = new WeakMap<Lease, AbortSignal>();
 
 /**

@@ -49,7 +49,10 @@ export function readBatch(reader: ByteReader): BatchCommand | null {
 
 function readGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
   if (!reader.flag()) return write;
-  return { ...write, ifHeld: { name: reader.name(), token: reader.number(), cluster: reader.name() } };
+  return {
+    ...write,
+    ifHeld: { name: reader.name(), token: reader.number(), cluster: reader.name() },
+  };
 }
 
 function fits({ key, text }: DocumentWrite): boolean {

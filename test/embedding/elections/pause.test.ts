@@ -1,0 +1,31 @@
+/** How a term on the real clock notices that the process was paused. */
+import assert from 'node:assert/strict';
+import { stat } from 'node:fs/promises';
+import { test } from 'node:test';
+import { termOf } from '../../../src/actors/embedder/elections/term.ts';
+import { systemClock } from '../../../src/system/clock.ts';
+
+test('after a pause, the clock tells its watcher before a timer that is overdue', async () => {
+  const order: string[] = [];
+  let wasPaused = false;
+  const watch = systemClock().onResume?.(() => wasPaused && order.push('watcher'));
+  // This continues where the event loop polls for I/O, as an idle process does.
+  await stat('.');
+  const fired = new Promise((resolve) => setTimeout(() => resolve(order.push('timer')), 1));
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+  wasPaused = true;
+  await fired;
+  watch?.cancel();
+  assert.deepEqual(order.slice(0, 2), ['watcher', 'timer']);
+});
+
+test("whoever asks a term's signal gets an answer that is current", () => {
+  const overdue = (): AbortSignal => {
+    const controller = new AbortController();
+    const lease = { name: 'job', token: 1, cluster: '' };
+    return termOf(lease, controller.signal, () => controller.abort(new Error('expired'))).signal;
+  };
+  assert.equal(overdue().aborted, true);
+  assert.equal(overdue().reason.message, 'expired');
+  assert.throws(() => overdue().throwIfAborted(), /expired/);
+});

@@ -1,0 +1,4 @@
+import { candidacyCases, electionCases } from '../../conformance/embedder/elections.ts';
+import { runOnSimulatedNodes } from './run-cases.ts';
+
+runOnSimulatedNodes([...electionCases, ...candidacyCases]);

@@ -1,0 +1,201 @@
+/** Three candidacies on the log's real rules, with clocks that drift, and a log that is slow or stuck. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { Candidacy, type CandidacyEvent } from '../../../src/protocols/elections/candidacy.ts';
+import { Leases } from '../../../src/protocols/ownership/collections/leases.ts';
+import type {
+  LeaseChange,
+  LeaseRecord,
+} from '../../../src/protocols/ownership/collections/types.ts';
+
+const TICK_MS = 10;
+
+interface Traits {
+  readonly rate: number;
+  readonly ttlMs: number;
+}
+
+class Host {
+  readonly core: Candidacy;
+  readonly tokens: number[] = [];
+  readonly proposed: LeaseChange[] = [];
+  canSend = true;
+  canHear = true;
+  isInTerm = false;
+  isRunning = false;
+  hasEnded = false;
+  readonly #world: World;
+  readonly #name: string;
+  readonly #rate: number;
+  #applied: LeaseRecord | null = null;
+  #waiting: LeaseChange | null = null;
+  #sent: { change: LeaseChange; sentUs: number; sequence: number; isLogged: boolean } | null = null;
+
+  constructor(world: World, host: string, { rate, ttlMs }: Traits) {
+    this.#world = world;
+    this.#name = host;
+    this.#rate = rate;
+    this.core = new Candidacy({ host, name: 'job', ttlMs });
+    this.step({ type: 'look' });
+  }
+
+  get #nowUs(): number {
+    return Math.floor(this.#world.nowMs * 1000 * this.#rate);
+  }
+
+  /** The core gets a step only for news, or at the time for which it has asked. */
+  tick(): void {
+    if (this.#nowUs >= (this.core.wakeUs ?? Infinity)) this.step({ type: 'look' });
+    if (this.canHear) this.#hear();
+    if (this.#sent === null && this.#waiting !== null) {
+      const sequence = this.proposed.push(this.#waiting);
+      this.#sent = { change: this.#waiting, sentUs: this.#nowUs, sequence, isLogged: false };
+      this.#waiting = null;
+    } else if (this.canSend && this.#sent?.isLogged === false) {
+      const { change, sequence } = this.#sent;
+      const host = this.#name;
+      this.#world.leases.apply({ type: 'leases', host, bootCount: 1, sequence, changes: [change] });
+      this.#sent.isLogged = true;
+    }
+  }
+
+  returns(hasFailed: boolean): void {
+    if (!this.isRunning) return;
+    this.isRunning = false;
+    this.step({ type: 'returned', hasFailed });
+  }
+
+  step(event: CandidacyEvent): void {
+    for (const effect of this.core.step({ ...event, nowUs: this.#nowUs, lease: this.#applied })) {
+      assert.ok(!this.hasEnded, 'an effect after the end');
+      if (effect.type === 'propose') this.#waiting = effect.change;
+      if (effect.type === 'abort') this.isInTerm = false;
+      if (effect.type === 'end') {
+        assert.ok(!this.isInTerm && !this.isRunning, 'the end comes last');
+        this.hasEnded = true;
+      }
+      if (effect.type === 'begin') {
+        assert.ok(!this.isRunning, 'the callback runs twice at once');
+        assert.ok(this.#world.holders().length === 0, 'two terms overlap');
+        assert.ok(this.#world.hosts.every(({ tokens }) => tokens.every((t) => t < effect.token)));
+        this.tokens.push(effect.token);
+        this.isInTerm = true;
+        this.isRunning = true;
+      }
+    }
+  }
+
+  #hear(): void {
+    const lease = this.#world.leases.get('job');
+    if (lease !== this.#applied) {
+      this.#applied = lease;
+      this.step({ type: 'look' });
+    }
+    if (this.#sent?.isLogged !== true) return;
+    const { change, sentUs, sequence } = this.#sent;
+    this.#sent = null;
+    const isApplied = lease?.host === this.#name && lease.sequence === sequence;
+    this.step({ type: 'answered', change, isApplied, sentUs });
+  }
+}
+
+class World {
+  readonly leases = new Leases({ clusterId: () => 'c', recoveries: () => 0 });
+  readonly hosts: readonly Host[];
+  nowMs = 0;
+
+  constructor(traits: readonly Traits[]) {
+    this.hosts = traits.map((each, at) => new Host(this, `${at}`, each));
+  }
+
+  host(at: number): Host {
+    return this.hosts[at] ?? assert.fail();
+  }
+
+  holders(): readonly Host[] {
+    return this.hosts.filter(({ isInTerm }) => isInTerm);
+  }
+
+  run(forMs: number): void {
+    for (const untilMs = this.nowMs + forMs; this.nowMs < untilMs; this.nowMs += TICK_MS) {
+      for (const host of this.hosts) host.tick();
+    }
+  }
+}
+
+const MISHAPS = {
+  cutOff: (host: Host) => Object.assign(host, { canSend: false, canHear: false }),
+  deaf: (host: Host) => Object.assign(host, { canHear: false }),
+  mute: (host: Host) => Object.assign(host, { canSend: false }),
+  heal: (host: Host) => Object.assign(host, { canSend: true, canHear: true }),
+  returns: (host: Host) => host.returns(false),
+  throws: (host: Host) => host.returns(true),
+  withdraws: (host: Host) => host.step({ type: 'withdraw' }),
+};
+
+const PLAIN: Traits = { rate: 1, ttlMs: 3000 };
+
+test('terms never overlap, and one begins and lasts once the faults have ended', () => {
+  const traits = fc.record({
+    rate: fc.constantFrom(0.96, 1, 1.04),
+    ttlMs: fc.constantFrom(1000, 3000),
+  });
+  const mishap = fc.constantFrom(...Object.values(MISHAPS));
+  const steps = fc.array(fc.tuple(mishap, fc.nat(2), fc.nat(4000)), { size: 'medium' });
+  fc.assert(
+    fc.property(fc.tuple(traits, traits, traits), steps, (all, plan) => {
+      const world = new World(all);
+      for (const [happen, at, thenMs] of plan) {
+        happen(world.host(at));
+        world.run(thenMs);
+      }
+      for (const host of world.hosts) MISHAPS.heal(host);
+      for (let round = 0; round < 35; round += 1) {
+        for (const host of world.hosts) host.returns(false);
+        world.run(1000);
+      }
+      const [holder] = world.holders();
+      if (holder === undefined) return assert.ok(world.hosts.every(({ hasEnded }) => hasEnded));
+      const terms = holder.tokens.length;
+      world.run(10_000);
+      assert.deepEqual([holder.isInTerm, holder.tokens.length], [true, terms]);
+    }),
+    { numRuns: 300 },
+  );
+});
+
+test('the holder renews three times in its time to live, and a candidate proposes nothing', () => {
+  const world = new World([PLAIN, { ...PLAIN, ttlMs: 100 }]);
+  world.run(30_500);
+  assert.deepEqual(
+    world.hosts.map(({ proposed }) => proposed.length),
+    [31, 1],
+  );
+});
+
+test('a withdrawn holder hands over when its callback has returned, or after half a second', () => {
+  for (const cleanUpMs of [200, 5000]) {
+    const world = new World([PLAIN, PLAIN]);
+    world.run(1500);
+    MISHAPS.withdraws(world.host(0));
+    world.run(Math.min(cleanUpMs, 500));
+    assert.deepEqual(world.holders(), []);
+    if (cleanUpMs < 500) world.host(0).returns(false);
+    world.run(100);
+    assert.deepEqual([world.host(1).isInTerm, world.host(0).hasEnded], [true, cleanUpMs < 500]);
+  }
+});
+
+test('a callback that keeps throwing runs after 1, 2, 4 seconds and so on, up to 30', () => {
+  const world = new World([PLAIN]);
+  const host = world.host(0);
+  world.run(100);
+  for (const seconds of [1, 2, 4, 8, 16, 30, 30]) {
+    host.returns(true);
+    world.run(seconds * 1000);
+    assert.equal(host.isInTerm, false);
+    world.run(100);
+    assert.equal(host.isInTerm, true);
+  }
+});

@@ -1,0 +1,225 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
+import { encodeIntroduction } from '../../../src/actors/consensus/cluster-wire.ts';
+import { Gatekeeper } from '../../../src/actors/consensus/gatekeeper.ts';
+import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import {
+  type BatchCommand,
+  LEASE_LIMITS,
+  type LeaseChange,
+  type LeaseCommand,
+  type LeaseId,
+} from '../../../src/protocols/ownership/collections/types.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { identityFrom, isIdentity, nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { recover } from '../../../src/protocols/recovery/plan.ts';
+import { LoggedVm } from './logged-vm.ts';
+
+const NO_COMMAND = Uint8Array.of(254);
+const RECOVERY = { identity: 'cd'.repeat(16), why: '', atMs: 0, doubt: () => null };
+let sequence = 0;
+
+function command(machine: OwnershipMachine, host: string, change: LeaseChange): LeaseCommand {
+  sequence += 1;
+  const bootCount = machine.bootOf(host)?.bootCount ?? 0;
+  return { type: 'leases', host, bootCount, sequence, changes: [change] };
+}
+
+function takeOver(machine: OwnershipMachine, host: string, name = 'job'): LeaseCommand {
+  const ifRevision = machine.leases.get(name)?.revision ?? 0;
+  return command(machine, host, { type: 'acquire', name, ttlMs: 1000, ifRevision });
+}
+
+function acquire(machine: OwnershipMachine, host: string, name = 'job'): LeaseId {
+  machine.execute(encodeCommand(takeOver(machine, host, name)));
+  assert.equal(machine.leases.holderOf(name), host);
+  const token = machine.leases.get(name)?.token ?? 0;
+  return { name, token, cluster: machine.upgrade.identity ?? '' };
+}
+
+function guarded(ifHeld: LeaseId, ifRevision: number | null = null): BatchCommand {
+  sequence += 1;
+  const writes = [
+    { key: 'k', text: `${sequence}`, ifRevision, ifHeld },
+    { key: 'plain', text: '1', ifRevision: null },
+  ];
+  return { type: 'batch', host: 'd', bootCount: 1, sequence, writes };
+}
+
+function write(machine: OwnershipMachine, lease: LeaseId, ifRevision?: number): string | undefined {
+  const [batch, before] = [guarded(lease, ifRevision), machine.collections.byKey.get('k')];
+  machine.execute(encodeCommand(batch));
+  const [result, neighbour] = machine.collections.resultsOf('d', batch) ?? [];
+  assert.equal(neighbour?.verdict, 'written');
+  assert.equal(machine.collections.byKey.get('k') !== before, result?.verdict === 'written');
+  return result?.verdict;
+}
+
+function begin(machine: OwnershipMachine, host: string, hasLeases = true): boolean {
+  const bootCount = (machine.bootOf(host)?.bootCount ?? 0) + 1;
+  const nonce = nonceOf(host, `${bootCount}`).replace('.v5', hasLeases ? '.v5' : '');
+  return machine.apply({ type: 'begin', host, bootCount, nonce }).ok;
+}
+
+function copyOf(machine: OwnershipMachine): OwnershipMachine {
+  const copy = new OwnershipMachine({ initialVoters: machine.hosts.initialVoters });
+  copy.restore(machine.encode());
+  assert.deepEqual(copy.encode(), machine.encode());
+  return copy;
+}
+
+function assertUnknown(machine: OwnershipMachine, unknown: LeaseCommand | BatchCommand): void {
+  const before = machine.encode();
+  assert.deepEqual(machine.execute(encodeCommand(unknown)), machine.execute(NO_COMMAND));
+  assert.deepEqual(machine.encode(), before);
+}
+
+test('of all the terms that ever began, only the latest can write, and only until it ends', () => {
+  const verb = fc.constantFrom('acquire', 'stale', 'renew', 'release', 'restart', 'snapshot');
+  const step = fc.tuple(verb, fc.constantFrom('a', 'b', 'c'));
+  fc.assert(
+    fc.property(fc.array(step, { size: 'medium' }), (steps) => {
+      let { machine } = new LoggedVm();
+      const terms = [acquire(machine, 'a')];
+      let holder: string | null = 'a';
+      for (const [what, host] of steps) {
+        const apply = (change: LeaseChange) =>
+          machine.execute(encodeCommand(command(machine, host, change)));
+        const { name, token } = terms.at(-1) ?? assert.fail();
+        if (what === 'acquire') {
+          terms.push(acquire(machine, host));
+          assert.ok((terms.at(-1)?.token ?? 0) > token);
+          holder = host;
+        }
+        const lease = machine.leases.get(name);
+        if (what === 'stale' && lease !== null && holder !== host)
+          apply({ type: 'acquire', name, ttlMs: 1, ifRevision: lease.revision - 1 });
+        if (what === 'renew') {
+          apply({ type: 'renew', name, token });
+          assert.equal(machine.leases.get(name)?.revision !== lease?.revision, holder === host);
+        }
+        if (what === 'release') apply({ type: 'release', name });
+        if (what === 'restart') begin(machine, host);
+        if (what === 'snapshot') machine = copyOf(machine);
+        if ((what === 'release' || what === 'restart') && holder === host) holder = null;
+        for (const term of terms) {
+          const isCurrent: boolean = term === terms.at(-1) && holder !== null;
+          assert.equal(write(machine, term), isCurrent ? 'written' : 'leaseLost');
+        }
+      }
+    }),
+    { numRuns: 40 },
+  );
+});
+
+test('a lost lease is told from a conflict, and one of another cluster is lost', () => {
+  const { machine } = new LoggedVm();
+  const lease = acquire(machine, 'a');
+  assert.equal(write(machine, lease, 7), 'conflict');
+  assert.equal(write(machine, { ...lease, cluster: 'cd'.repeat(16) }, 7), 'leaseLost');
+});
+
+test('a command that is repeated, or comes from before a restart, changes no later term', () => {
+  const { machine } = new LoggedVm();
+  const first = takeOver(machine, 'a');
+  const release = command(machine, 'a', { type: 'release', name: 'job' });
+  const lease = acquire(machine, 'a');
+  for (const late of [first, release]) machine.apply(late);
+  assert.equal(write(machine, lease), 'written');
+  const fromBefore = takeOver(machine, 'a');
+  begin(machine, 'a');
+  machine.apply(fromBefore);
+  assert.equal(machine.leases.holderOf('job'), null);
+});
+
+test('the removal of the holder ends its term, but candidates still have a lease to wait for', () => {
+  const log = new LoggedVm();
+  const lease = acquire(log.machine, 'a');
+  log.must({ type: 'dismiss', host: 'a', isFenced: false });
+  assert.equal(write(log.machine, lease), 'leaseLost');
+  assert.equal(log.machine.leases.get('job')?.ttlMs, 1000);
+});
+
+test('after a forced recovery every term is over, and tokens exceed those of the lost log', () => {
+  const { machine: lost } = new LoggedVm();
+  const unused = copyOf(lost);
+  const known = acquire(lost, 'a');
+  const behind = copyOf(lost);
+  const missed = [acquire(lost, 'b'), acquire(lost, 'c')];
+  for (const machine of [unused, behind]) {
+    const watched = machine.leases.get('job')?.revision ?? -1;
+    recover(machine, [], RECOVERY);
+    assert.equal(machine.leases.holderOf('job'), null);
+    assert.notEqual(machine.leases.get('job')?.revision, watched);
+    const { token } = acquire(machine, 'b');
+    for (const old of [known, ...missed]) {
+      assert.ok(token > old.token);
+      assert.equal(write(machine, old), 'leaseLost');
+    }
+  }
+});
+
+test('leases begin at one entry once every host supports them, and then bar older releases', () => {
+  const { machine } = new LoggedVm();
+  const cluster = machine.upgrade.identity ?? '';
+  assert.ok(begin(machine, 'b', false));
+  assertUnknown(machine, takeOver(machine, 'a'));
+  assert.deepEqual(machine.upgrade.lackingLeases(), ['b']);
+  begin(machine, 'b');
+  assertUnknown(machine, guarded({ name: 'job', token: 1, cluster }));
+  const before = copyOf(machine);
+  acquire(machine, 'a');
+  assert.deepEqual([before.upgrade.format, copyOf(machine).upgrade.format], [4, 5]);
+  assert.deepEqual([begin(copyOf(before), 'b', false), begin(machine, 'b', false)], [true, false]);
+  machine.restore(before.encode());
+  assert.deepEqual([machine.upgrade.format, machine.leases.get('job')], [4, null]);
+});
+
+test('a host of data format 4 gets a link only until leases have begun', () => {
+  const { machine } = new LoggedVm();
+  const log = new AppliedLog({ initialVoters: machine.hosts.initialVoters }, () => {});
+  log.machine.restore(machine.encode());
+  const known = { identity: machine.upgrade.identity, directoryId: 'a', starts: [] };
+  const start = { directoryId: 'a', history: [] };
+  const idle = () => null;
+  const gate = new Gatekeeper({ host: 'a', start, known, keep: idle, seat: idle, send: idle, onOutdated: idle });
+  gate.watch(log);
+  gate.met('b', encodeIntroduction({ ...known, directoryId: 'b', format: 4 }));
+  gate.met('c', encodeIntroduction({ ...known, directoryId: 'c', format: 5 }));
+  assert.equal(gate.refusalOf('b'), null);
+  acquire(log.machine, 'a');
+  assert.deepEqual([gate.refusalOf('b')?.code, gate.refusalOf('c')], ['ERR_DWCP_VERSION', null]);
+});
+
+test('a nonce with the mark of leases still gives a cluster its id', () => {
+  assert.ok(isIdentity(identityFrom(nonceOf('a'.repeat(16), 'b'.repeat(16)))));
+});
+
+test('a guard trails the batch, where an older release finds it malformed', () => {
+  const batch = guarded({ name: 'job', token: 1, cluster: 'c' });
+  const writes = batch.writes.map(({ ifHeld: _, ...plain }) => plain);
+  const [bytes, plainBytes] = [encodeCommand(batch), encodeCommand({ ...batch, writes })];
+  assert.deepEqual(decodeCommand(bytes), batch);
+  assert.deepEqual(bytes.subarray(0, plainBytes.length), plainBytes);
+  assert.equal(decodeCommand(Uint8Array.of(...plainBytes, 0, 0)), null);
+});
+
+test('under PBFT the log gives no lease', () => {
+  const log = new LoggedVm('pbft');
+  assert.equal(log.apply(takeOver(log.machine, 'a')), 'notVouched');
+  assert.equal(log.machine.upgrade.format, 4);
+});
+
+test('the number of leases is limited, and a revoked one makes room', () => {
+  const { machine } = new LoggedVm();
+  for (let at = 0; at < LEASE_LIMITS.leases; at += 1) acquire(machine, at ? 'a' : 'b', `${at}`);
+  machine.apply(takeOver(machine, 'c'));
+  assert.deepEqual([machine.leases.get('job'), machine.leases.hasRoomFor('job')], [null, false]);
+  acquire(machine, 'c', '1');
+  begin(machine, 'b');
+  assert.ok(machine.leases.hasRoomFor('job'));
+  acquire(machine, 'c');
+  assert.equal(machine.leases.get('0'), null);
+});
