@@ -24,18 +24,28 @@ export interface ActorType<Message, Reply = void> {
 
 /** An actor: its messages, its first state and its handler. */
 export interface ActorDefinition<State, Message, Reply = void> extends ActorType<Message, Reply> {
-  /** Runs when the node starts, and again after the actor has crashed. State is not stored. */
-  initialState(context: ActorTools<Message>): State;
   /**
-   * Handles one message and returns the next state. If it throws or returns a promise, the actor
-   * crashes: it loses its state, timers and mailbox, and restarts from `initialState`.
+   * Runs when the node starts, and again after the actor has crashed. State is not stored. Messages
+   * wait for a promise that it returns.
    */
-  behavior(state: State, message: Message, context: MessageContext<Message, Reply>): State;
+  initialState(context: ActorTools<Message>): State | PromiseLike<State>;
+  /**
+   * Handles one message and returns the next state, or a promise for which the next message waits.
+   * If it throws or rejects, the actor crashes: it loses its state, timers and mailbox, and restarts
+   * from `initialState`.
+   */
+  behavior(
+    state: State,
+    message: Message,
+    context: MessageContext<Message, Reply>,
+  ): State | PromiseLike<State>;
 }
 
 /** These stay usable after the behavior has returned, and do nothing once the actor has crashed. */
 export interface ActorTools<Message> {
   readonly node: DwcpNode;
+  /** Aborted when this instance of the actor crashes, or the node stops. */
+  readonly signal: AbortSignal;
   /** Tells the actor of the same name on `host`. */
   readonly send: (host: string, message: Message) => void;
   /** Delivers `message` to this actor after `delayMs`, replacing any timer with the same id. */

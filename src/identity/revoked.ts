@@ -57,6 +57,7 @@ function readNames(path: string): readonly string[] {
   if (names.length <= REVOKED_MAX) return names;
   throw new DwcpError('ERR_DWCP_LIMIT', `${path} has more than ${REVOKED_MAX} lines`, {
     hint: 'Remove the entries of expired certificates from this list of revoked hosts.',
+    isRetryable: false,
   });
 }
 

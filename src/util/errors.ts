@@ -52,7 +52,18 @@ export interface DwcpErrorOptions {
   readonly cause?: unknown;
   /** Linux errno name such as `ENOSPC`, where the kernel said it. */
   readonly errno?: string;
+  /** Overrides what the code implies. */
+  readonly isRetryable?: boolean;
 }
+
+const RETRYABLE: ReadonlySet<ErrorCode> = new Set([
+  'ERR_DWCP_TIMEOUT',
+  'ERR_DWCP_PEER_UNREACHABLE',
+  'ERR_DWCP_NO_QUORUM',
+  'ERR_DWCP_STUCK',
+  'ERR_DWCP_LIMIT',
+  'ERR_DWCP_HANDLER_FAILED',
+]);
 
 /** The error of every failed call. Branch on `code`; `hint` tells a person what to do. */
 export class DwcpError extends Error {
@@ -60,12 +71,20 @@ export class DwcpError extends Error {
   readonly code: ErrorCode;
   readonly hint: string | null;
   readonly errno: string | null;
+  /**
+   * The same call may succeed later without anybody's intervention. The failed call may still have
+   * taken effect, so repeat only what is safe to do twice.
+   */
+  declare readonly isRetryable: boolean;
 
   constructor(code: ErrorCode, message: string, options: DwcpErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.code = code;
     this.hint = options.hint ?? null;
     this.errno = options.errno ?? null;
+    // Not enumerable, so that it stays out of an error's JSON, which programs compare.
+    const value = options.isRetryable ?? RETRYABLE.has(code);
+    Object.defineProperty(this, 'isRetryable', { value, writable: true, configurable: true });
   }
 }
 

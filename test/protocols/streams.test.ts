@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { dwcp } from '#wire';
+import { encodeHeader } from '../../src/actors/embedder/streams/header.ts';
 import {
   decodeStreamMessage,
   encodeStreamMessage,
@@ -54,6 +56,12 @@ const id = fc.nat({ max: 3 });
 const messages: fc.Arbitrary<StreamMessage> = fc.oneof(
   fc.record({ id, type: fc.constantFrom('writing', 'reading', 'succeeded') }),
   fc.record({ id, type: fc.constant('opening'), name: fc.constantFrom('x', 'dépôt/1') }),
+  fc.record({
+    id,
+    type: fc.constant('opening'),
+    name: fc.constant('x'),
+    header: fc.json({ maxDepth: 2 }),
+  }),
   fc.record({ id, type: fc.constant('ended'), sizeBytes: fc.maxSafeNat() }),
   fc.record({
     id,
@@ -149,6 +157,7 @@ test('a message survives the wire, and a damaged one is valid or dropped', () =>
       const decoded = decodeStreamMessage(damaged);
       if (decoded === null) continue;
       assert.ok(Number.isSafeInteger(decoded.id));
+      if (decoded.type === 'opening') encodeHeader(JSON.parse(decoded.header ?? 'null'));
       assert.equal(decodeStreamMessage(encodeStreamMessage(decoded))?.type, decoded.type);
     }
   });
@@ -164,4 +173,28 @@ test('a stream stops waiting for a link once its peer turns out to be no member'
   assert.deepEqual([...codesAfter(OPEN), ...codesAfter({ type: 'beat' })], []);
   isMember = false;
   assert.deepEqual(codesAfter({ type: 'beat' }), ['ERR_DWCP_PEER_UNKNOWN']);
+});
+
+test("a peer's header that is too large, too deep or no JSON never reaches a handler", () => {
+  const hostile = [
+    '',
+    '{',
+    '1e999',
+    `"${'é'.repeat(2048)}"`,
+    `${'['.repeat(2000)}${']'.repeat(2000)}`,
+  ];
+  for (const header of hostile) {
+    const bytes = encodeStreamMessage({ id: 1, type: 'opening', name: 'x', header });
+    assert.equal(decodeStreamMessage(bytes), null, header.slice(0, 10));
+  }
+});
+
+test('a release without headers finds no handler for a stream with one, and the writer says why', () => {
+  const host = new Host('a', 'b');
+  host.step({ ...OPEN, header: '1' });
+  const sent = dwcp.StreamMessage.decode(encodeStreamMessage(host.outbox[0] as StreamMessage));
+  assert.notEqual(sent.opening?.name, OPEN.name);
+  const cause = failure('ERR_DWCP_NO_HANDLER', 'b accepts no stream of this name');
+  host.step({ type: 'heard', peer: 'b', message: { id: 7, type: 'failed', failure: cause } });
+  assert.deepEqual(host.results(), ['ERR_DWCP_FEATURE']);
 });

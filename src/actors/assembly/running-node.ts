@@ -331,7 +331,11 @@ export class RunningNode implements DwcpNode {
   }
 
   stop(): Promise<void> {
-    this.#stopped ??= this.#stop();
+    if (this.#stopped !== null) return this.#stopped;
+    // Stopping runs the embedder's abort listeners, which may call `stop` again.
+    let follow = (_stopping: Promise<void>): void => {};
+    this.#stopped = new Promise((resolve) => (follow = resolve));
+    follow(this.#stop());
     return this.#stopped;
   }
 

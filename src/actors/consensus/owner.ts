@@ -364,6 +364,7 @@ function noPlace({ host }: OwnerOptions): DwcpError {
     `"${host}" cannot join: the cluster has reached its limit of known hosts`,
     {
       hint: `Bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY}`,
+      isRetryable: false,
     },
   );
 }

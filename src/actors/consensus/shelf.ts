@@ -244,5 +244,5 @@ function quotaFull(limitBytes: number, olderHosts: readonly string[]): DwcpError
     'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".';
   const upgrade = `Or upgrade dwcp on ${olderHosts.join(', ')}: the limit rises once every host has this release.`;
   const hint = olderHosts.length === 0 ? removal : `${removal} ${upgrade}`;
-  return new DwcpError('ERR_DWCP_LIMIT', what, { hint });
+  return new DwcpError('ERR_DWCP_LIMIT', what, { hint, isRetryable: false });
 }

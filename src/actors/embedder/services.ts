@@ -18,7 +18,7 @@ export class EmbedderServices {
   /** Throws if an actor's definition is invalid. */
   constructor(options: Pick<StartNodeOptions, 'actors'> & StreamsSettings) {
     this.#actors = new EmbedderActors(options.actors ?? []);
-    this.#streams = new EmbedderStreams(options);
+    this.#streams = new EmbedderStreams(options, this.#actors.succession);
     this.protocols = [this.#actors, this.#documents, this.#streams].flatMap(
       ({ protocols }) => protocols,
     );
@@ -35,6 +35,9 @@ export class EmbedderServices {
 
   /** Call it while the links are still up, so that the peers learn of the stop. */
   stop(): Promise<void> {
-    return this.#streams.stop();
+    // Streams go first, so that their peers hear of a stop, and not of an actor's aborted signal.
+    const told = this.#streams.stop();
+    this.#actors.stop();
+    return told;
   }
 }

@@ -100,7 +100,7 @@ export function refusalOf(
     return new DwcpError(
       'ERR_DWCP_LIMIT',
       `consensus "pbft" supports at most ${PBFT_HOSTS_MAX} hosts`,
-      { hint: 'Remove hosts first, with: dwcp group remove HOST' },
+      { hint: 'Remove hosts first, with: dwcp group remove HOST', isRetryable: false },
     );
   }
   const { sizeBytes } = machine.documents;
@@ -109,7 +109,10 @@ export function refusalOf(
     return new DwcpError(
       'ERR_DWCP_LIMIT',
       `this cluster's definitions and rules take ${formatBytes(sizeBytes)}, and a switch to consensus "pbft" allows at most ${formatBytes(PBFT_SWITCH_BYTES_MAX)}`,
-      { hint: 'Keep Raft, or remove definitions first, with: dwcp vm undefine VM' },
+      {
+        hint: 'Keep Raft, or remove definitions first, with: dwcp vm undefine VM',
+        isRetryable: false,
+      },
     );
   }
   const voters = namesAfter(hosts.voters(), draft);

@@ -108,7 +108,7 @@ function tooLarge({ name, kind }: GuestDescription, launchJson: string): DwcpErr
     kind === 'libvirt'
       ? 'Its XML counts twice, as it runs and as it is defined. Shorten its description or metadata, or delete snapshots.'
       : 'Its command line, devices and backing chains count. Restart it with fewer, or with long values in files (file=, path=).';
-  return new DwcpError('ERR_DWCP_LIMIT', what, { hint });
+  return new DwcpError('ERR_DWCP_LIMIT', what, { hint, isRetryable: false });
 }
 
 function unfitForPostcopy(

@@ -80,7 +80,10 @@ export class PbftProposals {
       return new DwcpError(
         'ERR_DWCP_LIMIT',
         `cannot write to the cluster log: a command of ${length} bytes is too large: the limit is ${this.#commandBytesMax}`,
-        { hint: 'Make the request smaller, for example by shortening a VM definition.' },
+        {
+          hint: 'Make the request smaller, for example by shortening a VM definition.',
+          isRetryable: false,
+        },
       );
     }
     if (waiting < WAITING_MAX) return null;

@@ -362,7 +362,10 @@ function tooLarge(bytes: number, most: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     `cannot write to the cluster log: a command of ${bytes} bytes is too large: the limit is ${most}`,
-    { hint: 'Make the request smaller, for example by shortening a VM definition.' },
+    {
+      hint: 'Make the request smaller, for example by shortening a VM definition.',
+      isRetryable: false,
+    },
   );
 }
 

@@ -70,7 +70,10 @@ export function packSnapshots(snapshots: readonly Snapshot[]): string | undefine
     json.length <= UNPACKED_BYTES_MAX && brotliCompressSync(json, QUICKLY).toString('base64');
   if (packed && packed.length <= PACKED_LENGTH_MAX) return packed;
   const what = `the metadata of the VM's ${snapshots.length} snapshots and checkpoints is too large to migrate`;
-  throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Delete those that you no longer need.' });
+  throw new DwcpError('ERR_DWCP_LIMIT', what, {
+    hint: 'Delete those that you no longer need.',
+    isRetryable: false,
+  });
 }
 
 /** Compares only names: libvirt may reorder and reformat what it is given back. */

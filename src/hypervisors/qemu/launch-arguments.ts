@@ -79,7 +79,10 @@ export function chardevMonitorOf({
 /** The source's side of `checkArguments`. Throws `ERR_DWCP_LIMIT` for what no destination accepts. */
 export function withinLimits(args: readonly string[]): readonly string[] {
   const refuse = (what: string, hint: string): never => {
-    throw new DwcpError('ERR_DWCP_LIMIT', `the VM's command line has ${what}`, { hint });
+    throw new DwcpError('ERR_DWCP_LIMIT', `the VM's command line has ${what}`, {
+      hint,
+      isRetryable: false,
+    });
   };
   if (args.length > ARGUMENTS_MAX) {
     refuse(

@@ -126,15 +126,18 @@ export class ActorChannel {
     if (records === null || records.some(({ actor }) => actor.length > NAME_LENGTH_MAX)) {
       return this.#end('broken', BROKEN);
     }
-    return records.flatMap(({ kind, actor, ask, payload, code, why }): ChannelEffect[] => {
-      const subject = { actor, ask };
-      if (kind === Kind.MESSAGE) {
-        return [{ type: 'deliver', session: this.#session, subject, payload: bytesOf(payload) }];
-      }
-      if (kind === Kind.REPLY) return [{ type: 'answered', subject, answer: bytesOf(payload) }];
-      if (kind === Kind.REFUSAL) return [{ type: 'answered', subject, answer: refusal(code, why) }];
-      return [];
-    });
+    return records.flatMap(
+      ({ kind, actor, ask, payload, code, why, isPermanent }): ChannelEffect[] => {
+        const subject = { actor, ask };
+        if (kind === Kind.MESSAGE) {
+          return [{ type: 'deliver', session: this.#session, subject, payload: bytesOf(payload) }];
+        }
+        if (kind === Kind.REPLY) return [{ type: 'answered', subject, answer: bytesOf(payload) }];
+        if (kind === Kind.REFUSAL)
+          return [{ type: 'answered', subject, answer: refusal(code, why, isPermanent) }];
+        return [];
+      },
+    );
   }
 
   #end(next: Phase, cause: Refusal): ChannelEffect[] {

@@ -19,15 +19,21 @@ const WHY_LENGTH_MAX = 300;
 export interface Refusal {
   readonly code: keyof typeof HINTS;
   readonly why: string;
+  /** Repeating the message will not help, whatever the code suggests. */
+  readonly isPermanent?: true;
 }
 
 /** Bounds the text, and takes a code that this release does not know as `ERR_DWCP_PROTOCOL`. */
-export function refusal(code: string, why: string): Refusal {
+export function refusal(code: string, why: string, isPermanent = false): Refusal {
   const known = Object.hasOwn(HINTS, code) ? (code as Refusal['code']) : 'ERR_DWCP_PROTOCOL';
-  return { code: known, why: why.slice(0, WHY_LENGTH_MAX) };
+  return { code: known, why: why.slice(0, WHY_LENGTH_MAX), ...(isPermanent && { isPermanent }) };
 }
 
-export function refusalError(actor: string, host: string, { code, why }: Refusal): DwcpError {
+export function refusalError(actor: string, host: string, cause: Refusal): DwcpError {
+  const { code, why, isPermanent } = cause;
   const message = `a message to actor "${actor}" on ${host} failed: ${why}`;
-  return new DwcpError(code, message, { hint: HINTS[code] });
+  return new DwcpError(code, message, {
+    hint: HINTS[code],
+    ...(isPermanent && { isRetryable: false }),
+  });
 }

@@ -5,7 +5,7 @@ import { shown } from '../../util/input/form.ts';
 const HINTS = {
   ERR_DWCP_NO_HANDLER: 'Call streams.accept() with this name on that host first.',
   ERR_DWCP_HANDLER_FAILED: 'Check the handler. It must read the stream to its end.',
-  ERR_DWCP_CANCELLED: 'Discard the bytes that arrived.',
+  ERR_DWCP_CANCELLED: 'Discard the bytes that arrived, or send the stream again.',
   ERR_DWCP_LIMIT: 'Wait until other streams have finished, then open the stream again.',
   ERR_DWCP_PEER_UNKNOWN: "List the cluster's hosts with: dwcp host list",
   ERR_DWCP_PEER_UNREACHABLE: 'Send the stream again when "dwcp status" shows the host connected.',
@@ -17,6 +17,8 @@ const HINTS = {
 export interface Failure {
   readonly code: keyof typeof HINTS;
   readonly reason: string;
+  /** Tells a missing handler from a release that does not know headers, which answers alike. */
+  readonly sawHeader?: true;
 }
 
 const REASON_CHARS_MAX = 500;
@@ -43,6 +45,18 @@ export function titleOf({ name, from, to }: StreamTitle): string {
   return `the stream ${shown(name)} from ${from} to ${to}`;
 }
 
-export function streamError(title: StreamTitle, { code, reason }: Failure): DwcpError {
-  return new DwcpError(code, `${titleOf(title)} failed: ${reason}`, { hint: HINTS[code] });
+export function streamError(
+  title: StreamTitle,
+  { code, reason }: Failure,
+  isRetryable = true,
+): DwcpError {
+  return new DwcpError(code, `${titleOf(title)} failed: ${reason}`, {
+    hint: HINTS[code],
+    isRetryable,
+  });
+}
+
+export function headerUnsupported(peer: string): DwcpError {
+  const what = `${peer} runs an older release of dwcp, which does not support the header of a stream`;
+  return new DwcpError('ERR_DWCP_FEATURE', what, { hint: `Upgrade dwcp on ${peer}.` });
 }

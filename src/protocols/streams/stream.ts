@@ -1,6 +1,6 @@
 /** The state of this host's end of one stream. */
 import { Phases, type Transitions } from '../phases.ts';
-import type { StreamEnd, StreamMessage } from './types.ts';
+import type { Opening, StreamEnd, StreamMessage } from './types.ts';
 
 /**
  * A writer is `waiting` until the link is up, and `opening` until the reader answers. A reader is
@@ -19,15 +19,15 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export class Stream {
   readonly end: StreamEnd;
-  readonly name: string;
+  readonly opening: Opening;
   readonly phase: Phases<Phase>;
   /** When the stream fails unless its link comes up. Null while the link is up. */
   deadlineUs: number | null = null;
   sizeBytes = 0;
 
-  constructor(end: StreamEnd, name: string) {
+  constructor(end: StreamEnd, { name, header }: Opening) {
     this.end = end;
-    this.name = name;
+    this.opening = header === undefined ? { name } : { name, header };
     this.phase = new Phases('a stream', TRANSITIONS, end.side === 'writer' ? 'waiting' : 'reading');
   }
 
@@ -37,7 +37,7 @@ export class Stream {
     switch (this.phase.current) {
       case 'waiting':
       case 'opening':
-        return { id, type: 'opening', name: this.name };
+        return { id, type: 'opening', ...this.opening };
       case 'writing':
         return { id, type: 'writing' };
       case 'ended':

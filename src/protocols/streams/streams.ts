@@ -9,11 +9,12 @@
  * every beat and when the link comes up. An end that has closed answers with its result.
  */
 import type { DwcpError } from '../../util/errors.ts';
-import { type Failure, failure, streamError, unreachable } from './failures.ts';
+import { type Failure, failure, headerUnsupported, streamError, unreachable } from './failures.ts';
 import { Results } from './results.ts';
 import { Stream } from './stream.ts';
 import {
   keyOf,
+  type Opening,
   type ReaderState,
   STREAM_LIMITS,
   type StreamEnd,
@@ -72,7 +73,7 @@ export class StreamsCore {
       case 'heard':
         return this.#heard(input.peer, input.message);
       case 'open':
-        return this.#open(new Stream(input.end, input.name), input.linkWaitMs);
+        return this.#open(new Stream(input.end, input), input.linkWaitMs);
       case 'beat':
         return this.#beat();
       case 'stop':
@@ -110,7 +111,7 @@ export class StreamsCore {
   #open(stream: Stream, linkWaitMs: number): void {
     const { peer } = stream.end;
     const refusal = this.#refusal(stream.end);
-    if (refusal !== null) return this.#drop(stream, refusal);
+    if (refusal !== null) return this.#drop(stream, refusal, 'here');
     this.#streams.set(keyOf(stream.end), stream);
     this.#effects.push({ type: 'needLink', peer });
     if (this.#links.has(peer)) this.#resume(stream);
@@ -118,14 +119,13 @@ export class StreamsCore {
   }
 
   #accept(stream: Stream): void {
-    const { end, name } = stream;
-    const { self, hasHandler } = this.#options;
-    const refusal = hasHandler(name)
+    const { end, opening } = stream;
+    const refusal = this.#options.hasHandler(opening.name)
       ? this.#refusal(end)
-      : failure('ERR_DWCP_NO_HANDLER', `${self} accepts no stream of this name`);
+      : this.#noHandler(opening);
     if (refusal !== null) return this.#tellResult(end, refusal);
     this.#streams.set(keyOf(end), stream);
-    this.#effects.push({ type: 'read', end, name });
+    this.#effects.push({ type: 'read', end, ...opening });
     this.#announce(stream);
   }
 
@@ -159,10 +159,14 @@ export class StreamsCore {
     if (stream === undefined) {
       if (state.type === 'reading') this.#tellResult(end, this.#forgotten());
     } else if (state.type === 'failed') {
-      this.#drop(stream, state.failure);
+      const { code, sawHeader } = state.failure;
+      const isOlder =
+        code === 'ERR_DWCP_NO_HANDLER' && stream.opening.header !== undefined && !sawHeader;
+      if (isOlder) this.#remove(stream, headerUnsupported(end.peer));
+      else this.#drop(stream, state.failure, 'peer');
     } else if (state.type === 'succeeded') {
       const early = failure('ERR_DWCP_PROTOCOL', `${end.peer} reported success before the end`);
-      this.#drop(stream, stream.phase.is('ended') ? null : early);
+      this.#drop(stream, stream.phase.is('ended') ? null : early, 'peer');
     } else if (stream.phase.is('opening')) {
       stream.phase.enter('writing');
       this.#effects.push({ type: 'write', end });
@@ -175,10 +179,10 @@ export class StreamsCore {
       if (state.type === 'aborted') return;
       const result = this.#results.get(end.peer, end.id);
       if (result !== undefined) this.#send(end.peer, result);
-      else if (state.type === 'opening') this.#accept(new Stream(end, state.name));
+      else if (state.type === 'opening') this.#accept(new Stream(end, state));
       else this.#tellResult(end, this.#forgotten());
     } else if (state.type === 'aborted') {
-      this.#drop(stream, state.failure);
+      this.#drop(stream, state.failure, 'peer');
     } else if (state.type === 'ended' && stream.phase.is('reading')) {
       stream.phase.enter('draining');
       this.#effects.push({ type: 'expect', end, sizeBytes: state.sizeBytes });
@@ -222,15 +226,26 @@ export class StreamsCore {
   /** Closes this end, and tells the other. */
   #close(stream: Stream, cause: Failure | null): void {
     this.#tellResult(stream.end, cause);
-    this.#drop(stream, cause);
+    this.#drop(stream, cause, 'here');
   }
 
   /** Closes this end only, because the other has closed or never opened. */
-  #drop(stream: Stream, cause: Failure | null): void {
-    const { end, name } = stream;
+  #drop(stream: Stream, cause: Failure | null, origin: 'here' | 'peer'): void {
+    const { end, opening } = stream;
     const { self } = this.#options;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
-    this.#remove(stream, cause && streamError({ name, from, to }, cause));
+    // Whatever went wrong at the peer, even a stop, a new stream may find it fixed.
+    const isRetryable = origin === 'peer' || !this.#isPermanent(cause);
+    this.#remove(
+      stream,
+      cause && streamError({ name: opening.name, from, to }, cause, isRetryable),
+    );
+  }
+
+  #isPermanent(own: Failure | null): boolean {
+    return (
+      this.#isStopped || own?.code === 'ERR_DWCP_CANCELLED' || own?.code === 'ERR_DWCP_PEER_UNKNOWN'
+    );
   }
 
   #remove({ end }: Stream, error: DwcpError | null): void {
@@ -255,6 +270,14 @@ export class StreamsCore {
 
   #streamsWith(peer: string): Stream[] {
     return [...this.#streams.values()].filter(({ end }) => end.peer === peer);
+  }
+
+  #noHandler({ header }: Opening): Failure {
+    const refusal = failure(
+      'ERR_DWCP_NO_HANDLER',
+      `${this.#options.self} accepts no stream of this name`,
+    );
+    return header === undefined ? refusal : { ...refusal, sawHeader: true };
   }
 
   #stopped(): Failure {

@@ -7,13 +7,22 @@ export const STREAM_LIMITS = {
   /** A quarter of a link's 64 transfers. The rest is left to migrations. */
   perPeer: 16,
   perHost: 128,
+  /** The JSON of a header, which shares the control channel with consensus. */
+  headerBytes: 4096,
 } as const;
 
 /** See `proto/streams.proto`. */
 export type StreamMessage = { readonly id: number } & (WriterState | ReaderState);
 
+/** What a writer asks for. */
+export interface Opening {
+  readonly name: string;
+  /** JSON text. */
+  readonly header?: string | undefined;
+}
+
 export type WriterState =
-  | { readonly type: 'opening'; readonly name: string }
+  | ({ readonly type: 'opening' } & Opening)
   | { readonly type: 'writing' }
   | { readonly type: 'ended'; readonly sizeBytes: number }
   | { readonly type: 'aborted'; readonly failure: Failure };
@@ -42,12 +51,7 @@ export type StreamsInput =
   | { readonly type: 'linkDown'; readonly peer: string }
   | { readonly type: 'heard'; readonly peer: string; readonly message: StreamMessage }
   /** The stream fails if the link has not been up within `linkWaitMs`. */
-  | {
-      readonly type: 'open';
-      readonly end: StreamEnd;
-      readonly name: string;
-      readonly linkWaitMs: number;
-    }
+  | ({ readonly type: 'open'; readonly end: StreamEnd; readonly linkWaitMs: number } & Opening)
   /** The writer has written its last byte. */
   | { readonly type: 'ended'; readonly end: StreamEnd; readonly sizeBytes: number }
   /** The handler has read every byte and has succeeded. */
@@ -64,7 +68,7 @@ export type StreamsEffect =
   | { readonly type: 'needLink'; readonly peer: string }
   | { readonly type: 'scheduleBeat' }
   /** Opens the transfer and calls the handler. It precedes the message that lets the peer write. */
-  | { readonly type: 'read'; readonly end: StreamEnd; readonly name: string }
+  | ({ readonly type: 'read'; readonly end: StreamEnd } & Opening)
   /** Opens the transfer and hands the stream to the caller of `open`. */
   | { readonly type: 'write'; readonly end: StreamEnd }
   /** The reader's stream ends after this many bytes. */

@@ -171,6 +171,7 @@ function entryOf(
       `cannot register "${name}": the cluster is at its limit of VMs`,
       {
         hint: 'Stop a VM that is no longer needed.',
+        isRetryable: false,
       },
     ),
   );

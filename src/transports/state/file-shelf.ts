@@ -101,6 +101,7 @@ export class FileShelf implements StateStore {
       const what = `cannot store another shared state (named data that a program publishes to other hosts): ${this.#root} is at its limit of ${names.length} states: ${names.join(', ')}`;
       throw new DwcpError('ERR_DWCP_LIMIT', what, {
         hint: 'The calling program must first remove one with state.remove().',
+        isRetryable: false,
       });
     }
     await mkdir(folder.path, { recursive: true, mode: 0o700 });

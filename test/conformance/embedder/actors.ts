@@ -8,9 +8,10 @@ import { faultsOf, notesOf, probe } from './probe-actor.ts';
 
 /** The sender of every case is host-0, so these are a local and a remote actor. */
 const TARGETS = ['host-0', 'host-1'] as const;
-const LIMIT = { code: 'ERR_DWCP_LIMIT' };
-const CRASHED = { code: 'ERR_DWCP_HANDLER_FAILED' };
-const UNREACHABLE = { code: 'ERR_DWCP_PEER_UNREACHABLE' };
+const LIMIT = { code: 'ERR_DWCP_LIMIT', isRetryable: true };
+const TOO_LARGE = { code: 'ERR_DWCP_LIMIT', isRetryable: false };
+const CRASHED = { code: 'ERR_DWCP_HANDLER_FAILED', isRetryable: true };
+const UNREACHABLE = { code: 'ERR_DWCP_PEER_UNREACHABLE', isRetryable: true };
 
 /** Sends bytes that are no protobuf message, and reads no reply as one. */
 const GARBAGE = {
@@ -82,17 +83,20 @@ export const actorCases: readonly EmbedderCase[] = [
     for (const host of TARGETS) {
       const actor = node.actor(probe, host);
       actor.tell({ verb: 'note', text: 'kept' });
-      assert.throws(() => actor.tell(large), LIMIT);
+      assert.throws(() => actor.tell(large), TOO_LARGE);
       assert.throws(() => actor.tell({ verb: 7 as never }), { code: 'ERR_DWCP_USAGE' });
-      await assert.rejects(actor.ask(large), LIMIT);
-      await assert.rejects(actor.ask({ verb: 'inflate', number: MESSAGE_BYTES_MAX }), LIMIT);
+      await assert.rejects(actor.ask(large), TOO_LARGE);
+      await assert.rejects(actor.ask({ verb: 'inflate', number: MESSAGE_BYTES_MAX }), TOO_LARGE);
       const refused = [
         [{ ...probe, name: 'absent' }, host, 'ERR_DWCP_NO_HANDLER'],
         [{ ...probe, message: GARBAGE }, host, 'ERR_DWCP_PROTOCOL'],
         [probe, `not-${host}`, 'ERR_DWCP_PEER_UNKNOWN'],
       ] as const;
       for (const [type, to, code] of refused) {
-        await assert.rejects(node.actor(type, to).ask({ verb: 'report' }), { code });
+        await assert.rejects(node.actor(type, to).ask({ verb: 'report' }), {
+          code,
+          isRetryable: false,
+        });
         node.actor(type, to).tell({ verb: 'report' });
         await until(() => faults.some((one) => one.code === code && one.message.includes(to)));
       }
@@ -121,12 +125,18 @@ export const actorCases: readonly EmbedderCase[] = [
     async (node, cluster) => {
       const actor = node.actor(probe, 'host-1');
       const hold = { verb: 'hold' } as const;
-      await assert.rejects(actor.ask(hold, { timeoutMs: 20 }), { code: 'ERR_DWCP_TIMEOUT' });
+      await assert.rejects(actor.ask(hold, { timeoutMs: 20 }), {
+        code: 'ERR_DWCP_TIMEOUT',
+        isRetryable: true,
+      });
       const abort = new AbortController();
       const aborted = actor.ask(hold, { signal: abort.signal });
       abort.abort();
       await assert.rejects(aborted, { code: 'ERR_DWCP_CANCELLED' });
-      const closed = assert.rejects(actor.ask(hold), { code: 'ERR_DWCP_CLOSED' });
+      const closed = assert.rejects(actor.ask(hold), {
+        code: 'ERR_DWCP_CLOSED',
+        isRetryable: false,
+      });
       await cluster.stop('host-0');
       await closed;
       assert.throws(() => actor.tell(hold), { code: 'ERR_DWCP_CLOSED' });
@@ -192,7 +202,7 @@ export const actorCrashCases: readonly EmbedderCase[] = [
       assert.deepEqual(await notesOf(node, 'host-1'), []);
     }
     assert.deepEqual(
-      faults.map(({ code }) => ({ code })),
+      faults.map(({ code, isRetryable }) => ({ code, isRetryable })),
       verbs.map(() => CRASHED),
     );
     assert.deepEqual(faults[0]?.cause, new Error('planted'));

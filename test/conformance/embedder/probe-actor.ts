@@ -103,7 +103,7 @@ export const probe: ActorDefinition<State, Order, Report> = defineActor<State, O
   behavior(state, order, context) {
     const { verb, text, number, data } = order as Required<Order>;
     const result = VERBS[verb]({ ...state, ...context, text, number, data });
-    return result instanceof Promise ? (result as never) : state;
+    return result instanceof Promise ? result.then(() => state) : state;
   },
 });
 

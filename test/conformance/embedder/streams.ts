@@ -51,16 +51,24 @@ function faultsOf(node: DwcpNode): readonly unknown[] {
 
 const transferCases: readonly EmbedderCase[] = [
   {
-    name: 'streams of several sizes arrive whole, at once and in both directions',
+    name: 'streams of several sizes arrive whole with their headers, at once and in both directions',
     run: async (cluster) => {
       const arrived: string[] = [];
+      const headers = new Map<number, unknown>([
+        [0, null],
+        [1, undefined],
+        [MIB + 1, { name: ['é'.repeat(2000)] }],
+      ]);
       const sends = (['host-0', 'host-1'] as const).flatMap((host, index) => {
         const { streams } = cluster.node(host);
-        streams.accept('data', async ({ from, stream }) => {
-          arrived.push(`${from} ${await checkContent(stream)}`);
+        streams.accept('data', async ({ from, header, stream }) => {
+          const sizeBytes = await checkContent(stream);
+          assert.deepEqual(header, headers.get(sizeBytes));
+          arrived.push(`${from} ${sizeBytes}`);
         });
-        return [0, 1, MIB + 1].map(async (sizeBytes) => {
-          await pipeline(content(sizeBytes), await streams.open(`host-${1 - index}`, 'data'));
+        return [...headers].map(async ([sizeBytes, header]) => {
+          const writer = await streams.open(`host-${1 - index}`, 'data', { header });
+          await pipeline(content(sizeBytes), writer);
           assert.ok(arrived.includes(`${host} ${sizeBytes}`));
         });
       });
@@ -240,13 +248,22 @@ const refusalCases: readonly EmbedderCase[] = [
       const { streams } = cluster.node('host-0');
       const stopAccepting = cluster.node('host-1').streams.accept('gone', () => {});
       stopAccepting();
-      await assert.rejects(streams.open('host-1', 'gone'), { code: 'ERR_DWCP_NO_HANDLER' });
+      const noHandler = { code: 'ERR_DWCP_NO_HANDLER', isRetryable: true };
+      await assert.rejects(streams.open('host-1', 'gone'), noHandler);
+      await assert.rejects(streams.open('host-1', 'gone', { header: 1 }), noHandler);
       await until(() => cluster.node('host-0').groupMembers().length === 3);
-      await assert.rejects(streams.open('host-9', 'x'), { code: 'ERR_DWCP_PEER_UNKNOWN' });
+      await assert.rejects(streams.open('host-9', 'x'), {
+        code: 'ERR_DWCP_PEER_UNKNOWN',
+        isRetryable: false,
+      });
       const usage = { code: 'ERR_DWCP_USAGE' };
       await assert.rejects(streams.open('host-0', 'x'), { ...usage, message: /itself/ });
       await assert.rejects(streams.open(1 as never, 'x'), usage);
       await assert.rejects(streams.open('host-1', ''), usage);
+      await assert.rejects(streams.open('host-1', 'x', { header: [new Date()] }), usage);
+      const tooLarge = { code: 'ERR_DWCP_LIMIT', isRetryable: false };
+      await assert.rejects(streams.open('host-1', 'x', { header: 'é'.repeat(2048) }), tooLarge);
+      assert.throws(() => streams.accept('x', () => {}, { signal: 1 as never }), usage);
       assert.throws(() => streams.accept('x', null as never), usage);
       streams.accept('x', () => {});
       assert.throws(() => streams.accept('x', () => {}), usage);
@@ -286,7 +303,7 @@ const faultCases: readonly EmbedderCase[] = [
       const aborted = await cluster.node('host-0').streams.open('host-1', 'plain', abort);
       abort.abort();
       await until(() => unheard?.closed);
-      await assert.rejects(finished(aborted), cancelled);
+      await assert.rejects(finished(aborted), { ...cancelled, isRetryable: false });
       assert.equal(unheard?.readableEnded, false);
       assert.deepEqual(faults, []);
     },
@@ -320,7 +337,10 @@ const faultCases: readonly EmbedderCase[] = [
           const { streams } = cluster.node(host);
           const closed = { code: 'ERR_DWCP_CLOSED' };
           writer.write('half');
-          const ends = [text(reader), finished(writer)].map((end) => assert.rejects(end, closed));
+          const ends = [
+            assert.rejects(text(reader), { ...closed, isRetryable: side === 'writer' }),
+            assert.rejects(finished(writer), { ...closed, isRetryable: side === 'reader' }),
+          ];
           await Promise.all([cluster.stop(host), ...ends]);
           await assert.rejects(streams.open('host-2', 'x'), closed);
         },
@@ -331,7 +351,10 @@ const faultCases: readonly EmbedderCase[] = [
           const { writer, reader } = await openPair(cluster);
           writer.write('half');
           const survivor = side === 'writer' ? text(reader) : finished(writer);
-          const failed = assert.rejects(survivor, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
+          const failed = assert.rejects(survivor, {
+            code: 'ERR_DWCP_PEER_UNREACHABLE',
+            isRetryable: true,
+          });
           cluster.isolate(host);
           await cluster.stop(host);
           cluster.heal();

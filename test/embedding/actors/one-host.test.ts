@@ -1,44 +1,18 @@
-/** The embedder's actors on the production scheduler, without a cluster around them. */
+/** The types, arguments, limits and time slices of the embedder's actors. */
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
-import { Subject } from 'rxjs';
+import { test } from 'node:test';
 import { dwcp } from '#wire';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
 import { EMBEDDER_FEATURE } from '../../../src/actors/embedder/feature.ts';
-import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
-import type { Protocol } from '../../../src/actors/protocols.ts';
-import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
 import { type DwcpError, defineActor } from '../../../src/index.ts';
 import { QUEUE_LENGTH_MAX } from '../../../src/protocols/messaging/types.ts';
-import { systemClock } from '../../../src/system/clock.ts';
-import { OpenCalls } from '../../../src/util/open-calls.ts';
 import { probe } from '../../conformance/embedder/probe-actor.ts';
 import { until } from '../../util/until.ts';
+import { startHost } from './one-host.ts';
 
 const USAGE = { code: 'ERR_DWCP_USAGE' };
 const LIMIT = { code: 'ERR_DWCP_LIMIT' };
-
-/** Host "a", whose only peer is "b". */
-function startHost(context: TestContext, definitions: NonNullable<StartNodeOptions['actors']>) {
-  const host = createNactHost({
-    clock: systemClock(),
-    onCrash: ({ error }) => assert.ifError(error),
-  });
-  const calls = new OpenCalls();
-  context.after(() => {
-    calls.close(new Error('the test is over') as DwcpError);
-    host.shutdown(() => {});
-  });
-  const actors = new EmbedderActors(definitions);
-  const group = { mayBeMember: (peer: string) => peer === 'b', needLink: () => {} };
-  const parts = { self: 'a', group, view: { events$: new Subject() }, log: () => {} };
-  const router = (actors.protocols[0] as Protocol).spawn(host, parts as never);
-  const exceptions: DwcpError[] = [];
-  const onException = (error: DwcpError): void => void exceptions.push(error);
-  const actor = actors.start({ node: { id: 'a' } as DwcpNode, calls, onException });
-  return { actor, router, exceptions };
-}
 
 /** The classes that pbjs generated give it all of its types. */
 const counter = defineActor({

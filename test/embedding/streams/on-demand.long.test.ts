@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderStreams } from '../../../src/actors/embedder/streams/facade.ts';
+import { Succession } from '../../../src/actors/embedder/succession.ts';
 import type { DwcpNode, Streams } from '../../../src/api.ts';
 import { OpenCalls } from '../../../src/util/open-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';
@@ -14,7 +15,9 @@ const IDLE_US = 40_000_000;
 test('in a large cluster a stream opens its link, and keeps it while it is idle', async () => {
   const hosts = [...'abcdefghijkl'];
   const others = hosts.slice(1);
-  const facades = new Map(hosts.map((id) => [id, new EmbedderStreams({ id, resumeGraceMs: 0 })]));
+  const facades = new Map(
+    hosts.map((id) => [id, new EmbedderStreams({ id, resumeGraceMs: 0 }, new Succession())]),
+  );
   const group = new Group([...hosts], ['a'], others, {
     meshHostsMax: 3,
     streams: 1,

@@ -21,6 +21,7 @@ export function encode<T>(type: MessageType<T>, value: T, what: string): Uint8Ar
   const size = `${bytes.length} bytes; at most ${MESSAGE_BYTES_MAX} are allowed`;
   throw new DwcpError('ERR_DWCP_LIMIT', `${what} has ${size}`, {
     hint: 'Use node.streams for large data.',
+    isRetryable: false,
   });
 }
 

@@ -7,6 +7,7 @@ import {
   type Subject,
   TELL,
 } from '../../../protocols/messaging/types.ts';
+import type { DwcpError } from '../../../util/errors.ts';
 import type { ActorHost, ActorRef, TellResult } from '../../host/system.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
@@ -46,14 +47,15 @@ export class Exchange implements ActorRef<PeerNews> {
     this.path = scheduler.actor.path;
     this.incarnation = scheduler.actor.incarnation;
     this.scheduler = scheduler;
-    this.supervisors = new Map(
-      definitions.map((one) => [one.name, new Supervisor(one, scheduler)]),
-    );
-    this.#parts = parts;
-    this.#faults = new TellFaults(scheduler, (error) => {
+    const report = (error: DwcpError): void => {
       parts.log({ code: error.code }, error.message);
       parts.view.events$.next({ type: 'fault', error });
-    });
+    };
+    this.supervisors = new Map(
+      definitions.map((one) => [one.name, new Supervisor(one, scheduler, parts.self, report)]),
+    );
+    this.#parts = parts;
+    this.#faults = new TellFaults(scheduler, report);
     this.#local = {
       asks: this.#asksTo(parts.self),
       send: (subject, payload) => this.#deliver(subject.actor, this.fromSelf(subject, payload)),

@@ -11,6 +11,7 @@ import type { Protocol } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
+import { Succession } from '../succession.ts';
 import { decode, encode } from './codec.ts';
 import { type AnyActor, checkActors, checkType } from './define.ts';
 import { Exchange } from './exchange.ts';
@@ -20,6 +21,7 @@ const ASK_TIMEOUT_MS = 30_000;
 
 export class EmbedderActors {
   readonly protocols: readonly Protocol[];
+  readonly succession: Succession = new Succession();
   readonly #definitions: readonly AnyActor[];
   #exchange: Exchange | null = null;
 
@@ -33,6 +35,10 @@ export class EmbedderActors {
     this.protocols = [{ prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn }];
   }
 
+  stop(): void {
+    for (const supervisor of this.#exchange?.supervisors.values() ?? []) supervisor.stop();
+  }
+
   start({ node, calls, onException }: EmbedderParts): DwcpNode['actor'] {
     const exchange = this.#exchange;
     assert(exchange !== null, "the embedder's protocols have been spawned");
@@ -41,6 +47,7 @@ export class EmbedderActors {
       exchange.supervisors.get(definition.name)?.start({
         node,
         onException,
+        succession: this.succession,
         send: (host, message) => handleOf(exchange, calls, definition, host).tell(message),
         fromSelf: (payload) => exchange.fromSelf(subject, payload),
       });

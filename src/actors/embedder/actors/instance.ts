@@ -1,9 +1,11 @@
-/** One of the embedder's actors, from `initialState` until it crashes. */
+/** One of the embedder's actors, from `initialState` until it crashes or its node stops. */
 import type { ActorTools, DwcpNode } from '../../../api.ts';
 import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
 import type { Answer } from '../../../protocols/messaging/types.ts';
 import { QUEUE_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { guardedController } from '../guarded-signal.ts';
+import type { Caller, Succession } from '../succession.ts';
 import { decode, encode } from './codec.ts';
 import type { AnyActor } from './define.ts';
 import type { ActorTimers } from './timers.ts';
@@ -22,35 +24,54 @@ export interface InstanceParts {
   readonly node: DwcpNode;
   readonly timers: ActorTimers;
   readonly send: (host: string, message: unknown) => void;
+  readonly succession: Succession;
   readonly isStopped: () => boolean;
+  /** The promise that `isAwaiting` stood for has resolved. */
+  readonly onResolved: () => void;
   /** Must call `end`. */
   readonly onCrash: (thrown: unknown) => void;
+  readonly onAbortListenerThrew: (thrown: unknown) => void;
 }
 
 const NO_CONTENT = new Uint8Array();
 
-export class Instance {
+export class Instance implements Caller {
+  readonly actor: string;
   readonly #parts: InstanceParts;
+  readonly #life: AbortController;
   readonly #tools: ActorTools<unknown>;
   /** The asks that the behavior has seen and not answered, oldest first. */
   readonly #unanswered = new Set<Delivery>();
   #state: unknown;
-  #isRunning = false;
+  #isAwaiting = false;
   #hasEnded = false;
 
   constructor(parts: InstanceParts) {
     const { node, timers, send } = parts;
     this.#parts = parts;
+    this.actor = parts.definition.name;
+    this.#life = guardedController(parts.onAbortListenerThrew);
     this.#tools = {
       node,
+      signal: this.#life.signal,
       send: (host, message) => this.#use(() => send(host, message)),
       setTimer: (id, delayMs, message) => this.#use(() => timers.set(id, delayMs, message)),
       cancelTimer: (id) => this.#use(() => timers.cancel(id)),
     };
   }
 
+  /** The next state is still a promise, so no message may be handled. */
+  get isAwaiting(): boolean {
+    return this.#isAwaiting;
+  }
+
+  get hasEnded(): boolean {
+    return this.#hasEnded || this.#parts.isStopped();
+  }
+
   start(): void {
-    this.#run('initialState', () => this.#parts.definition.initialState({ ...this.#tools }));
+    this.#parts.succession.leaveBackground(this);
+    this.#run(() => this.#parts.definition.initialState({ ...this.#tools }));
   }
 
   handle(delivery: Delivery): void {
@@ -60,50 +81,70 @@ export class Instance {
       delivery.answer(refusal('ERR_DWCP_PROTOCOL', `it cannot be decoded: ${decoded.problem}`));
       return;
     }
-    if (delivery.isAsk) this.#await(delivery);
+    if (delivery.isAsk) this.#keepOpen(delivery);
     const reply = (value: unknown): void => this.#use(() => this.#reply(delivery, value));
     const context = { ...this.#tools, from: delivery.from, reply };
-    this.#run('behavior', () => definition.behavior(this.#state, decoded.value, context));
+    this.#run(() => definition.behavior(this.#state, decoded.value, context));
   }
 
-  /** Refuses the unanswered asks, and makes this instance's tools do nothing. */
-  end(cause: Refusal): void {
+  /** Makes this instance's tools and its pending promise do nothing. */
+  end(): void {
     this.#hasEnded = true;
+    this.#parts.succession.enterBackground(this);
+  }
+
+  refuseUnanswered(cause: Refusal): void {
     for (const delivery of this.#unanswered) this.#answer(delivery, cause);
   }
 
-  #run(what: string, code: () => unknown): void {
-    this.#isRunning = true;
+  /** Runs the embedder's listeners, so call it when everything else is in order. */
+  abortSignal(): void {
+    this.#life.abort();
+  }
+
+  #run(code: () => unknown): void {
     try {
-      const state = code();
-      if (typeof (state as PromiseLike<unknown> | undefined)?.then === 'function') {
-        // Its rejection would otherwise end the process.
-        Promise.resolve(state).catch(() => {});
-        throw new Error(`${what} returned a promise, but it must be synchronous`);
-      }
-      this.#state = state;
+      const state = this.#parts.succession.run(this, code);
+      if (isThenable(state)) this.#await(state);
+      else this.#state = state;
     } catch (thrown) {
-      this.#parts.onCrash(thrown);
-    } finally {
-      this.#isRunning = false;
+      this.#crash(thrown);
     }
+  }
+
+  #await(next: PromiseLike<unknown>): void {
+    const { succession, onResolved } = this.#parts;
+    this.#isAwaiting = true;
+    succession.enterBackground(this);
+    const resolved = (state: unknown): void => {
+      if (this.hasEnded) return;
+      this.#state = state;
+      this.#isAwaiting = false;
+      succession.leaveBackground(this);
+      onResolved();
+    };
+    Promise.resolve(next).then(resolved, (thrown) => this.#crash(thrown));
+  }
+
+  #crash(thrown: unknown): void {
+    if (!this.hasEnded) this.#parts.onCrash(thrown);
   }
 
   /**
-   * Runs a tool. After the behavior has returned, nobody would catch what the tool throws, so that
-   * crashes the actor instead.
+   * Runs a tool. Once the behavior has returned or awaited, the caller may be a callback in which
+   * nobody would catch what the tool throws, so that crashes the actor instead.
    */
   #use(tool: () => void): void {
-    if (this.#hasEnded || this.#parts.isStopped()) return;
+    if (this.hasEnded) return;
     try {
       tool();
     } catch (thrown) {
-      if (this.#isRunning) throw thrown;
-      this.#parts.onCrash(thrown);
+      if (this.#parts.succession.isRunning(this)) throw thrown;
+      this.#crash(thrown);
     }
   }
 
-  #await(delivery: Delivery): void {
+  #keepOpen(delivery: Delivery): void {
     this.#unanswered.add(delivery);
     if (this.#unanswered.size <= QUEUE_LENGTH_MAX) return;
     const [oldest] = this.#unanswered;
@@ -119,11 +160,15 @@ export class Instance {
     } catch (error) {
       // The size of a reply depends on the data, so it is no reason to discard the actor's state.
       if (!(error instanceof DwcpError && error.code === 'ERR_DWCP_LIMIT')) throw error;
-      this.#answer(delivery, refusal(error.code, error.message));
+      this.#answer(delivery, refusal(error.code, error.message, true));
     }
   }
 
   #answer(delivery: Delivery, answer: Answer): void {
     if (this.#unanswered.delete(delivery)) delivery.answer(answer);
   }
+}
+
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as PromiseLike<unknown> | undefined)?.then === 'function';
 }

@@ -78,6 +78,7 @@ export class ActorTimers {
     const what = `actor "${this.#type.name}" has too many timers (${QUEUE_BOUNDS})`;
     return new DwcpError('ERR_DWCP_LIMIT', what, {
       hint: 'Reuse the ids of timers, or cancel those that are no longer needed.',
+      isRetryable: false,
     });
   }
 }

@@ -29,6 +29,7 @@ export function refusalOf(
       const why = `all collections together may hold ${documents} documents and ${formatBytes(totalBytes)}`;
       return new DwcpError('ERR_DWCP_LIMIT', `cannot ${what}: ${why}`, {
         hint: 'Delete or shorten some documents.',
+        isRetryable: false,
       });
     }
     case 'notVouched': {

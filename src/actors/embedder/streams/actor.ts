@@ -6,6 +6,7 @@ import type { BulkLink, PipeOptions } from '../../../ports/transport.ts';
 import { StreamsCore, type StreamsOptions } from '../../../protocols/streams/streams.ts';
 import {
   keyOf,
+  type Opening,
   type StreamEnd,
   type StreamsEffect,
   type StreamsInput,
@@ -17,8 +18,9 @@ import type { ActorContext } from '../../host/system.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
 import { EMBEDDER_FEATURE, olderRelease } from '../feature.ts';
+import type { Acceptor } from './acceptor.ts';
 import type { EndParts } from './ends.ts';
-import { type StreamHandler, StreamReader } from './reader.ts';
+import { StreamReader } from './reader.ts';
 import { decodeStreamMessage, encodeStreamMessage } from './wire.ts';
 import type { StreamWriter } from './writer.ts';
 
@@ -36,7 +38,7 @@ export type StreamsNews =
 
 export interface StreamsActorParts extends Pick<ProtocolParts, 'send' | 'group'> {
   readonly options: Omit<StreamsOptions, 'hasHandler'>;
-  readonly handlers: ReadonlyMap<string, StreamHandler>;
+  readonly acceptors: ReadonlyMap<string, Acceptor>;
   readonly partsOf: (end: StreamEnd, name: string) => EndParts;
   readonly report: EndParts['report'];
 }
@@ -59,7 +61,7 @@ export class StreamsActor {
 
   constructor(parts: StreamsActorParts) {
     this.#parts = parts;
-    const hasHandler = (name: string): boolean => parts.handlers.has(name);
+    const hasHandler = (name: string): boolean => parts.acceptors.has(name);
     this.#core = new StreamsCore({ ...parts.options, hasHandler });
   }
 
@@ -133,7 +135,7 @@ export class StreamsActor {
         return context.setTimer('beat', atUs, { type: 'input', input: { type: 'beat' } });
       }
       case 'read':
-        return this.#read(effect.end, effect.name);
+        return this.#read(effect.end, effect);
       case 'write':
         return this.#openPipe(effect.end, (link, options) => {
           this.#writers.get(keyOf(effect.end))?.start(link.writePipe(options));
@@ -145,14 +147,17 @@ export class StreamsActor {
     }
   }
 
-  #read(end: StreamEnd, name: string): void {
-    const handler = this.#parts.handlers.get(name);
-    assert(handler !== undefined, 'the core accepts only streams that have a handler');
-    const reader = new StreamReader(this.#parts.partsOf(end, name));
+  #read(end: StreamEnd, { name, header }: Opening): void {
+    const acceptor = this.#parts.acceptors.get(name);
+    assert(acceptor !== undefined, 'the core accepts only streams that have a handler');
+    const reader: StreamReader = new StreamReader(this.#parts.partsOf(end, name), () =>
+      acceptor.closed(reader),
+    );
+    acceptor.opened(reader);
     this.#readers.set(keyOf(end), reader);
     this.#openPipe(end, (link, options) => {
       const pipe = link.readPipe(options, (bytes) => reader.receive(bytes));
-      reader.start(pipe, handler);
+      reader.start(pipe, acceptor.handler, header);
     });
   }
 

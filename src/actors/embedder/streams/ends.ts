@@ -11,6 +11,7 @@ export interface EndParts {
   readonly title: StreamTitle;
   /** Passes an input to the core. It is never refused. */
   readonly report: (input: StreamsInput) => void;
+  readonly isStopped: () => boolean;
   readonly onException: (error: DwcpError) => void;
 }
 

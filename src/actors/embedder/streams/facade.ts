@@ -6,15 +6,18 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import { accept, callable, shown } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
-import { type CallOptions, whenGivenUp } from '../../../util/open-calls.ts';
+import { whenGivenUp } from '../../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
 import type { Protocol, ProtocolParts } from '../../protocols.ts';
 import type { PeerNews } from '../../router.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { EmbedderParts } from '../parts.ts';
+import type { Succession } from '../succession.ts';
+import { Acceptor } from './acceptor.ts';
 import { StreamsActor, type StreamsNews } from './actor.ts';
 import type { EndParts } from './ends.ts';
+import { encodeHeader } from './header.ts';
 import { streamName } from './name.ts';
 import type { StreamHandler } from './reader.ts';
 import { StreamWriter } from './writer.ts';
@@ -31,26 +34,30 @@ export class EmbedderStreams {
     { prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn: (host, parts) => this.#spawn(host, parts) },
   ];
   readonly #settings: StreamsSettings;
-  readonly #handlers = new Map<string, StreamHandler>();
+  readonly #succession: Succession;
+  readonly #acceptors = new Map<string, Acceptor>();
+  #isStopped = false;
   #spawned: { readonly actor: StreamsActor; readonly parts: ProtocolParts } | null = null;
   /** Delivers a message even to a full mailbox, which only peers' messages can fill. */
   #deliver: (news: StreamsNews) => void = () => {};
   #onException: EmbedderParts['onException'] = () => {};
 
-  constructor(settings: StreamsSettings) {
+  constructor(settings: StreamsSettings, succession: Succession) {
     this.#settings = settings;
+    this.#succession = succession;
   }
 
   start({ calls, onException }: EmbedderParts): Streams {
     this.#onException = onException;
     return {
       open: (host, name, options) => this.#open(calls, host, name, options),
-      accept: (name, handler) => this.#accept(name, handler),
+      accept: (name, handler, options) => this.#accept(name, handler, options),
     };
   }
 
   /** Fails the open streams at both ends. */
   async stop(): Promise<void> {
+    this.#isStopped = true;
     if (this.#spawned?.actor.hasStreams !== true) return;
     await new Promise<void>((done) => this.#deliver({ type: 'stop', done }));
   }
@@ -59,12 +66,13 @@ export class EmbedderStreams {
     calls: EmbedderParts['calls'],
     host: string,
     name: string,
-    given: CallOptions | undefined,
+    given: Parameters<Streams['open']>[2],
   ): Promise<Writable> {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
     const peer = accept(nodeId, 'the host of a stream', host);
     accept(streamName, 'the name of a stream', name);
     const options = acceptCallOptions(given);
+    const header = given?.header === undefined ? undefined : encodeHeader(given.header);
     if (peer === this.#settings.id) {
       throw new DwcpError('ERR_DWCP_USAGE', `${peer} cannot open a stream to itself`, {
         hint: 'Call the handler directly, with a PassThrough stream.',
@@ -78,7 +86,8 @@ export class EmbedderStreams {
       const stream = await calls.begin<Writable>((done) => {
         const writer = new StreamWriter(this.#partsOf(end, name), done);
         opening = writer.stream;
-        this.#deliver({ type: 'open', input: { type: 'open', end, name, linkWaitMs }, writer });
+        const input = { type: 'open', end, name, header, linkWaitMs } as const;
+        this.#deliver({ type: 'open', input, writer });
       }, options);
       const destroy = (error: DwcpError): void => void stream.destroy(error);
       return stream.once('close', whenGivenUp({ signal: options.signal }, destroy));
@@ -88,20 +97,26 @@ export class EmbedderStreams {
     }
   }
 
-  #accept(name: string, handler: StreamHandler): () => void {
+  #accept(name: string, handler: StreamHandler, options: unknown): () => void {
     accept(streamName, 'the name of a stream', name);
     accept(callable, 'the handler of a stream', handler);
-    if (this.#handlers.has(name)) {
+    const { signal } = acceptCallOptions(options);
+    if (signal?.aborted) return () => {};
+    const earlier = this.#acceptors.get(name);
+    if (earlier?.isSuperseded()) earlier.close();
+    if (this.#acceptors.has(name)) {
       throw new DwcpError('ERR_DWCP_USAGE', `the stream ${shown(name)} already has a handler`, {
         hint: 'Call the function that the earlier accept() returned first.',
       });
     }
-    this.#handlers.set(name, handler);
-    let isAccepting = true;
-    return () => {
-      if (isAccepting) this.#handlers.delete(name);
-      isAccepting = false;
-    };
+    const acceptor = new Acceptor({
+      handler,
+      signal,
+      isSuperseded: this.#succession.markNamed(),
+      unregister: () => this.#acceptors.delete(name),
+    });
+    this.#acceptors.set(name, acceptor);
+    return () => acceptor.close();
   }
 
   #spawn(host: ActorHost, parts: ProtocolParts): ActorRef<PeerNews> {
@@ -109,7 +124,7 @@ export class EmbedderStreams {
     const actor = new StreamsActor({
       ...parts,
       options: { self, graceMs: resumeGraceMs, isMember: parts.group.mayBeMember },
-      handlers: this.#handlers,
+      acceptors: this.#acceptors,
       partsOf: (end, name) => this.#partsOf(end, name),
       report: this.#report,
     });
@@ -143,6 +158,12 @@ export class EmbedderStreams {
   #partsOf(end: StreamEnd, name: string): EndParts {
     const { id: self } = this.#settings;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
-    return { end, title: { name, from, to }, report: this.#report, onException: this.#onException };
+    return {
+      end,
+      title: { name, from, to },
+      report: this.#report,
+      isStopped: () => this.#isStopped,
+      onException: this.#onException,
+    };
   }
 }

@@ -18,6 +18,7 @@ const CAUSES_MAX = 8;
 
 export class StreamReader {
   readonly #parts: EndParts;
+  readonly #onClosed: () => void;
   readonly #stream: Readable;
   #pipe: PipeReader | null = null;
   #receivedBytes = 0;
@@ -25,11 +26,12 @@ export class StreamReader {
   #sizeBytes: number | null = null;
   #hasReturned = false;
   #wasAbandoned = false;
-  /** The error that this side gave the stream, as opposed to one of the handler's. */
-  #error: DwcpError | null = null;
+  /** Why this side ended the stream. A handler that passes one on, even wrapped, has no bug. */
+  readonly #reasons = new Set<unknown>();
 
-  constructor(parts: EndParts) {
+  constructor(parts: EndParts, onClosed: () => void) {
     this.#parts = parts;
+    this.#onClosed = onClosed;
     this.#stream = new Readable({
       ...CONTAINED,
       highWaterMark: HIGH_WATER_BYTES,
@@ -43,9 +45,10 @@ export class StreamReader {
     containErrors(this.#stream, (thrown) => this.#threw(thrown));
   }
 
-  start(pipe: PipeReader, handler: StreamHandler): void {
+  start(pipe: PipeReader, handler: StreamHandler, headerJson: string | undefined): void {
     this.#pipe = pipe;
-    const incoming = { from: this.#parts.title.from, stream: this.#stream };
+    const header: unknown = headerJson === undefined ? undefined : JSON.parse(headerJson);
+    const incoming = { from: this.#parts.title.from, stream: this.#stream, header };
     Promise.resolve(incoming)
       .then(handler)
       .then(
@@ -86,7 +89,16 @@ export class StreamReader {
     this.#wasAbandoned = isAbandoned;
   }
 
+  /** The signal of `accept` was aborted. */
+  abort(reason: unknown): void {
+    const { end, title, report } = this.#parts;
+    this.#reasons.add(reason);
+    const cause = failure('ERR_DWCP_CANCELLED', `the handler on ${title.to} was aborted`);
+    report({ type: 'failed', end, failure: cause });
+  }
+
   close(error: DwcpError | null): void {
+    this.#onClosed();
     this.#pipe?.close();
     // The embedder's listeners must not run inside the actor.
     if (error !== null) queueMicrotask(() => this.#destroy(error));
@@ -115,11 +127,15 @@ export class StreamReader {
   }
 
   #threw(cause: unknown): void {
-    if (this.#error !== null && isCausedBy(cause, this.#error)) return;
+    if (causesOf(cause).some((each) => this.#isExpected(each))) return;
     const failed = this.#handlerFailure(`threw: ${textOf(cause)}`);
     const { code, message } = streamError(this.#parts.title, failed);
     this.#fail(failed);
     this.#parts.onException(new DwcpError(code, message, { cause, hint: 'Fix the handler.' }));
+  }
+
+  #isExpected(thrown: unknown): boolean {
+    return this.#reasons.has(thrown) || (this.#parts.isStopped() && isInterruption(thrown));
   }
 
   #handlerFailure(what: string): Failure {
@@ -133,17 +149,22 @@ export class StreamReader {
   }
 
   #destroy(error: DwcpError): void {
-    this.#error ??= error;
+    this.#reasons.add(error);
     this.#stream.destroy(error);
   }
 }
 
-/** A handler that passes on the stream's own error, even wrapped, has no bug. */
-function isCausedBy(thrown: unknown, error: DwcpError): boolean {
-  let cause = thrown;
-  for (let depth = 0; depth < CAUSES_MAX && cause instanceof Error; depth += 1) {
-    if (cause === error) return true;
-    cause = cause.cause;
+/** What a handler's own calls reject with when the node stops. */
+function isInterruption(thrown: unknown): boolean {
+  if (thrown instanceof DwcpError) return thrown.code === 'ERR_DWCP_CLOSED';
+  return thrown instanceof Error && thrown.name === 'AbortError';
+}
+
+/** An exception, its cause, and so on. */
+function causesOf(thrown: unknown): readonly unknown[] {
+  const causes = [thrown];
+  for (let last = thrown; last instanceof Error && causes.length < CAUSES_MAX; last = last.cause) {
+    causes.push(last.cause);
   }
-  return false;
+  return causes;
 }

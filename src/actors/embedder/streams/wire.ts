@@ -2,11 +2,20 @@
 import { dwcp } from '#wire';
 import { type Failure, failure } from '../../../protocols/streams/failures.ts';
 import type { StreamMessage } from '../../../protocols/streams/types.ts';
+import { isHeader } from './header.ts';
 import { streamName } from './name.ts';
 
+/** See `StreamOpening` in `proto/streams.proto`. */
+const NAME_FOR_OLDER_RELEASES = 'dwcp: a stream with a header';
+
 export function encodeStreamMessage(message: StreamMessage): Uint8Array {
-  const state = 'failure' in message ? message.failure : message;
-  return dwcp.StreamMessage.encode({ id: message.id, [message.type]: state }).finish();
+  return dwcp.StreamMessage.encode({ id: message.id, [message.type]: stateOf(message) }).finish();
+}
+
+function stateOf(message: StreamMessage): object {
+  if ('failure' in message) return message.failure;
+  if (message.type !== 'opening' || message.header === undefined) return message;
+  return { name: NAME_FOR_OLDER_RELEASES, header: { name: message.name, json: message.header } };
 }
 
 export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
@@ -18,10 +27,7 @@ export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
   }
   const { id, opening, writing, ended, aborted, reading, succeeded, failed } = wire;
   if (!Number.isSafeInteger(id)) return null;
-  if (opening) {
-    const name = streamName.read(opening.name);
-    return name === null ? null : { id, type: 'opening', name };
-  }
+  if (opening) return openingOf(id, opening);
   if (ended) {
     const sizeBytes = ended.sizeBytes ?? 0;
     return Number.isSafeInteger(sizeBytes) ? { id, type: 'ended', sizeBytes } : null;
@@ -33,6 +39,14 @@ export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
   return succeeded ? { id, type: 'succeeded' } : null;
 }
 
-function failureOf({ code, reason }: dwcp.IStreamFailure): Failure {
-  return failure(code ?? '', reason ?? '');
+function openingOf(id: number, opening: dwcp.IStreamOpening): StreamMessage | null {
+  const name = streamName.read((opening.header ?? opening).name);
+  if (name === null) return null;
+  if (!opening.header) return { id, type: 'opening', name };
+  const header = opening.header.json ?? '';
+  return isHeader(header) ? { id, type: 'opening', name, header } : null;
+}
+
+function failureOf({ code, reason, sawHeader }: dwcp.IStreamFailure): Failure {
+  return { ...failure(code ?? '', reason ?? ''), ...(sawHeader && { sawHeader }) };
 }

@@ -164,7 +164,10 @@ function checkBytes(name: string, bytes: unknown): void {
     );
   if (bytes.length <= BYTES_MAX) return;
   const what = `the calling program passed too much data to publish: the state "${name}" has ${bytes.length} bytes, more than ${formatBytes(BYTES_MAX)}`;
-  throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Split it into several states.' });
+  throw new DwcpError('ERR_DWCP_LIMIT', what, {
+    hint: 'Split it into several states.',
+    isRetryable: false,
+  });
 }
 
 function busy(what: string): DwcpError {

@@ -1,0 +1,52 @@
+/** Reports an actor whose promise keeps its messages waiting, as in a deadlock. */
+import { DwcpError } from '../../../util/errors.ts';
+import type { Scheduler } from './scheduler.ts';
+
+const STALL_US = 30_000_000;
+
+export interface StallWatchParts {
+  readonly actor: string;
+  readonly host: string;
+  readonly scheduler: Scheduler;
+  readonly report: (error: DwcpError) => void;
+}
+
+export class StallWatch {
+  readonly #parts: StallWatchParts;
+  /** Since when a message has waited for the current promise, or null. */
+  #sinceUs: number | null = null;
+  #isArmed = false;
+
+  constructor(parts: StallWatchParts) {
+    this.#parts = parts;
+  }
+
+  /** A message waits for the actor's promise. Each promise is reported at most once. */
+  blocked(): void {
+    if (this.#sinceUs !== null) return;
+    this.#sinceUs = this.#parts.scheduler.nowUs();
+    if (!this.#isArmed) this.#arm(STALL_US);
+  }
+
+  /** The timer stays, so that a busy actor does not pay for one with each message. */
+  released(): void {
+    this.#sinceUs = null;
+  }
+
+  #arm(delayUs: number): void {
+    this.#isArmed = true;
+    this.#parts.scheduler.setTimer(`stall ${this.#parts.actor}`, delayUs, () => this.#check());
+  }
+
+  #check(): void {
+    const { actor, host, scheduler, report } = this.#parts;
+    this.#isArmed = false;
+    if (this.#sinceUs === null) return;
+    const leftUs = this.#sinceUs + STALL_US - scheduler.nowUs();
+    if (leftUs > 0) return this.#arm(leftUs);
+    const what = `actor "${actor}" on ${host} has kept its messages waiting for ${STALL_US / 1e6} s, because its promise has not settled`;
+    const hint =
+      'Check what it awaits. It must not await an ask to itself, or to an actor that asks it.';
+    report(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint }));
+  }
+}

@@ -1,0 +1,53 @@
+/** One call of `streams.accept`: its handler, and the open streams that its signal ends. */
+import type { IsSuperseded } from '../succession.ts';
+import type { StreamHandler, StreamReader } from './reader.ts';
+
+export interface AcceptorParts {
+  readonly handler: StreamHandler;
+  readonly signal: AbortSignal | undefined;
+  readonly isSuperseded: IsSuperseded;
+  readonly unregister: () => void;
+}
+
+export class Acceptor {
+  readonly handler: StreamHandler;
+  readonly isSuperseded: IsSuperseded;
+  readonly #signal: AbortSignal | undefined;
+  readonly #unregister: () => void;
+  readonly #readers = new Set<StreamReader>();
+  #isAccepting = true;
+
+  constructor({ handler, signal, isSuperseded, unregister }: AcceptorParts) {
+    this.isSuperseded = isSuperseded;
+    this.handler = handler;
+    this.#signal = signal;
+    this.#unregister = unregister;
+    signal?.addEventListener('abort', this.#abort);
+  }
+
+  /** Stops accepting. The open streams go on. */
+  close(): void {
+    if (this.#isAccepting) this.#unregister();
+    this.#isAccepting = false;
+    this.#releaseSignal();
+  }
+
+  opened(reader: StreamReader): void {
+    this.#readers.add(reader);
+  }
+
+  closed(reader: StreamReader): void {
+    this.#readers.delete(reader);
+    this.#releaseSignal();
+  }
+
+  readonly #abort = (): void => {
+    this.close();
+    for (const reader of this.#readers) reader.abort(this.#signal?.reason);
+  };
+
+  #releaseSignal(): void {
+    if (this.#isAccepting || this.#readers.size > 0) return;
+    this.#signal?.removeEventListener('abort', this.#abort);
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Lets a restarted actor replace what its crashed instance registered with the node, such as the
+ * handler of a stream. The crash itself removes nothing, because a program may register only once.
+ *
+ * All actors share the one node, so a call does not say who makes it. That is certain only while an
+ * actor's code is on the stack. At other times the caller may be any actor that awaits, or stray
+ * work of one that has crashed. `AsyncLocalStorage` would narrow that down, but on Node 20 it slows
+ * every promise of the embedder's process.
+ */
+
+/** One instance of an actor. */
+export interface Caller {
+  readonly actor: string;
+  readonly hasEnded: boolean;
+}
+
+/** True if the code that runs now succeeds the crashed instance that made a registration. */
+export type IsSuperseded = () => boolean;
+
+export class Succession {
+  #running: Caller | null = null;
+  /** By actor: its instance, if that awaits, or has crashed and has no successor yet. */
+  readonly #inBackground = new Map<string, Caller>();
+
+  /**
+   * Call it when the embedder registers something under a name. Ask the result when that name is
+   * registered again. It may guess, because the alternative is to refuse the call.
+   */
+  markNamed(): IsSuperseded {
+    return mark(() => (this.#running ? [this.#running] : [...this.#inBackground.values()]));
+  }
+
+  /** The same for something of which there may be many. A wrong guess would end another's work. */
+  markUnnamed(): IsSuperseded {
+    return mark(() => (this.#running ? [this.#running] : []));
+  }
+
+  run<T>(caller: Caller, code: () => T): T {
+    this.#running = caller;
+    try {
+      return code();
+    } finally {
+      this.#running = null;
+    }
+  }
+
+  isRunning(caller: Caller): boolean {
+    return this.#running === caller;
+  }
+
+  enterBackground(caller: Caller): void {
+    this.#inBackground.set(caller.actor, caller);
+  }
+
+  leaveBackground({ actor }: Caller): void {
+    this.#inBackground.delete(actor);
+  }
+}
+
+function mark(possibleCallers: () => readonly Caller[]): IsSuperseded {
+  const makers = possibleCallers();
+  return () =>
+    possibleCallers().some(
+      (caller) =>
+        !caller.hasEnded &&
+        makers.some(({ actor, hasEnded }) => hasEnded && actor === caller.actor),
+    );
+}
