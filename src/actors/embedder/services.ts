@@ -26,7 +26,7 @@ export class EmbedderServices {
       this.#eachVm = new EachVm(parts, scheduler, this.gate);
       parts.view.preparations = this.#eachVm;
     });
-    this.#streams = new EmbedderStreams(options);
+    this.#streams = new EmbedderStreams(options, this.#actors.succession);
     this.protocols = [this.#actors, this.#documents, this.#streams].flatMap(
       ({ protocols }) => protocols,
     );
@@ -51,6 +51,9 @@ export class EmbedderServices {
   /** Call it while the links are still up, so that the peers learn of the stop. */
   async stop(): Promise<void> {
     this.#eachVm?.stop();
-    await Promise.all([this.#documents.stop(), this.#streams.stop()]);
+    // Streams go first, so that their peers hear of a stop, and not of an actor's aborted signal.
+    const told = [this.#documents.stop(), this.#streams.stop()];
+    this.#actors.stop();
+    await Promise.all(told);
   }
 }

@@ -126,14 +126,15 @@ export class ActorChannel {
     if (records === null || records.some(({ actor }) => actor.length > NAME_LENGTH_MAX)) {
       return this.#end('broken', BROKEN);
     }
-    return records.flatMap(({ kind, actor, ask, payload, code, why, role }): ChannelEffect[] => {
+    return records.flatMap((record): ChannelEffect[] => {
+      const { kind, actor, ask, payload, code, why, role, isPermanent } = record;
       const subject = { actor, ask, ...(role && { role: role as dwcp.ActorRole }) };
       if (kind === Kind.MESSAGE) {
         return [{ type: 'deliver', session: this.#session, subject, payload: bytesOf(payload) }];
       }
       if (kind === Kind.REPLY) return [{ type: 'answered', subject, answer: bytesOf(payload) }];
-      if (kind === Kind.REFUSAL) return [{ type: 'answered', subject, answer: refusal(code, why) }];
-      return [];
+      if (kind !== Kind.REFUSAL) return [];
+      return [{ type: 'answered', subject, answer: refusal(code, why, isPermanent) }];
     });
   }
 
