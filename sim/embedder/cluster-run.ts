@@ -175,7 +175,8 @@ export class ClusterRun implements MigrationWatch {
     const run = async (): Promise<void> => {
       try {
         const random = (): number => randomFraction(process);
-        refuseUnstarted(await this.#options.agent(node, { sleep, random, signal }));
+        const files = this.loop.files.promisesOf(host);
+        refuseUnstarted(await this.#options.agent(node, { sleep, random, signal, files }));
       } catch (error) {
         if (!(signal.aborted && isCausedByStop(error))) this.loop.fail('agent', error);
       }

@@ -1,4 +1,5 @@
 /** The options of `simulateCluster`, and their validation. */
+import type * as fs from 'node:fs/promises';
 import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept, callable, type Form, listOf, record } from '../../src/util/input/form.ts';
@@ -48,6 +49,35 @@ export interface AgentContext {
   readonly random: () => number;
   /** Aborted when the node stops. A crash does not abort it, because no code runs after a crash. */
   readonly signal: AbortSignal;
+  /**
+   * The host's simulated files, which `node:fs` also reaches in an agent. The test may keep this
+   * object, and use it at any time to read files or to put them there.
+   */
+  readonly files: Pick<
+    typeof fs,
+    | 'access'
+    | 'appendFile'
+    | 'chmod'
+    | 'chown'
+    | 'constants'
+    | 'copyFile'
+    | 'lstat'
+    | 'mkdir'
+    | 'mkdtemp'
+    | 'open'
+    | 'readdir'
+    | 'readFile'
+    | 'realpath'
+    | 'rename'
+    | 'rm'
+    | 'rmdir'
+    | 'stat'
+    | 'statfs'
+    | 'truncate'
+    | 'unlink'
+    | 'utimes'
+    | 'writeFile'
+  >;
 }
 
 const OPTION = word([

@@ -5,6 +5,7 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { inspect } from 'node:util';
+import { SimFiles } from '../files/files.ts';
 import {
   type AnyFunction,
   areTripwiresActive,
@@ -34,6 +35,7 @@ const running = new AsyncLocalStorage<SimProcess>();
 export class SimEventLoop implements Disposable {
   readonly observer: SimProcess;
   readonly timers: SimTimers;
+  readonly files: SimFiles;
   readonly #world: World;
   readonly #jobs: JobQueue;
   readonly #processes = new Map<SimHost, SimProcess>();
@@ -45,6 +47,7 @@ export class SimEventLoop implements Disposable {
     this.observer = observerProcess(world);
     const current = (): SimProcess => this.#current();
     this.timers = new SimTimers(current, (callback) => this.#call(callback));
+    this.files = new SimFiles({ current, failRun: (error) => this.fail('tripwire', error) });
     const substitutes: Readonly<Record<string, AnyFunction>> = {
       ...clockSubstitutes(current),
       ...randomSubstitutes(current),
@@ -60,7 +63,8 @@ export class SimEventLoop implements Disposable {
       outside.stop,
       intercept({
         isSimulated,
-        substitute: (what, args) => substitutes[what] ?? outputSubstitute(what, args),
+        substitute: (what, args) =>
+          substitutes[what] ?? outputSubstitute(what, args) ?? this.files.substitute(what, args),
         tripped: (error) => this.fail('tripwire', error),
       }),
       allowOutput(process.stdout),

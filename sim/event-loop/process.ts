@@ -7,6 +7,8 @@ import type { World } from '../world/world.ts';
 
 export interface SimProcess {
   readonly name: string;
+  /** Null for the test itself. */
+  readonly host: SimHost | null;
   readonly clock: Clock;
   readonly random: LabelledStream;
   /** False once its host has crashed. */
@@ -17,7 +19,7 @@ export interface SimProcess {
 export function hostProcess(host: SimHost): SimProcess {
   const { name, clock, incarnation } = host;
   const isAlive = (): boolean => host.incarnation === incarnation;
-  return { name, clock, random: host.random('Math.random'), isAlive };
+  return { name, host, clock, random: host.random('Math.random'), isAlive };
 }
 
 /** The process of the test itself. It has the true time, and no fault hits it. */
@@ -33,5 +35,6 @@ export function observerProcess(world: World): SimProcess {
   };
   const wallMs = (): number => WALL_EPOCH_MS + Math.floor(world.nowUs / 1_000);
   const clock = { nowUs: () => world.nowUs, wallMs, setTimer };
-  return { name, clock, random: world.random(`${name}/Math.random`), isAlive: () => true };
+  const random = world.random(`${name}/Math.random`);
+  return { name, host: null, clock, random, isAlive: () => true };
 }

@@ -210,6 +210,11 @@ export class SimDisk implements Disk {
     for (const go of this.#waiting.splice(0)) go();
   }
 
+  /** Calls `go` when the current stall ends, unless the host crashes first. */
+  afterStall(go: () => void): void {
+    this.#waiting.push(go);
+  }
+
   /** The files that would certainly survive a power loss now, for the trace hash and for tests. */
   durableState(): Record<string, Uint8Array> {
     const entries = [...this.#durableNames].sort(([a], [b]) => (a < b ? -1 : 1));

@@ -2,7 +2,7 @@
 import './saved-early.ts';
 import assert from 'node:assert/strict';
 import { generateKeyPairSync, generatePrime, randomBytes, sign } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
+import { symlink } from 'node:fs/promises';
 import { PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
@@ -37,7 +37,7 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     'uncaught',
     /boom/,
   ],
-  ['reads a file', (_, { sleep }) => sleep(1).then(() => readFile('none')), 'tripwire', /readFile/],
+  ['makes a link', (_, { sleep }) => sleep(1).then(() => symlink('a', 'b')), 'tripwire', /symlink/],
   [
     'catches a tripwire',
     () =>

@@ -1,0 +1,90 @@
+/** The files of all hosts in one world, and the calls of `node:fs` that they answer. */
+import type fsPromises from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname } from 'node:path';
+import type { AnyFunction } from '../tripwires.ts';
+import type { SimHost } from '../world/host.ts';
+import { optionsOf } from './arguments.ts';
+import { callbackFunction, createStream, type StreamKind, syncFunction } from './callbacks.ts';
+import { SimFileHandle } from './file-handle.ts';
+import { HostFiles, type Surroundings } from './host-files.ts';
+import { FIRST_FD } from './kernel.ts';
+import { promisesOf } from './promises.ts';
+
+const FUNCTION = /^node:fs(\/promises)?\.([a-z]\w*?)(Sync)?$/;
+
+interface Mounted {
+  readonly files: HostFiles;
+  readonly promises: typeof fsPromises;
+}
+
+export class SimFiles {
+  readonly #surroundings: Surroundings;
+  readonly #hosts = new Map<SimHost, Mounted>();
+
+  constructor(surroundings: Pick<Surroundings, 'current' | 'failRun'>) {
+    const cwd = process.cwd();
+    const directories = ['/tmp', '/var/tmp', tmpdir(), cwd];
+    this.#surroundings = { ...surroundings, cwd, directories };
+  }
+
+  /** The same object across crashes. Any code may use it, also after the run. */
+  promisesOf(host: SimHost): typeof fsPromises {
+    return this.#of(host).promises;
+  }
+
+  /** Makes a host's files durable. Call it before a restart that is not meant as a power loss. */
+  writeBack(host: SimHost): void {
+    this.#hosts.get(host)?.files.writeBack();
+  }
+
+  /**
+   * The simulated version of a function, by its tripwire's name. There is none for code without a
+   * host, for a real descriptor, or for Node's own use of files, such as to load a module.
+   */
+  substitute(what: string, [first]: readonly unknown[]): AnyFunction | undefined {
+    const [, promised, name, sync] = FUNCTION.exec(what) ?? [];
+    if (name === undefined) return undefined;
+    const { host } = this.#surroundings.current();
+    if (host === null || (typeof first === 'number' && first < FIRST_FD)) return undefined;
+    if ((sync !== undefined || first instanceof URL) && isCalledByNode()) return undefined;
+    const { files, promises } = this.#of(host);
+    if (promised !== undefined) return Reflect.get(promises, name);
+    if (sync !== undefined) return syncFunction(files, name);
+    const isStream = name === 'createReadStream' || name === 'createWriteStream';
+    return isStream ? streamFunction(files, name) : callbackFunction(files, name);
+  }
+
+  #of(host: SimHost): Mounted {
+    let mounted = this.#hosts.get(host);
+    if (mounted === undefined) {
+      const files = new HostFiles(host, this.#surroundings);
+      mounted = { files, promises: promisesOf(files) };
+      this.#hosts.set(host, mounted);
+    }
+    return mounted;
+  }
+}
+
+function streamFunction(files: HostFiles, kind: StreamKind): AnyFunction {
+  return (path: unknown, given: unknown) => {
+    const options = optionsOf(given);
+    const { fd } = options as { fd?: unknown };
+    if (fd instanceof SimFileHandle) return fd[kind](options);
+    // With a real descriptor, the stream's calls must meet the tripwires.
+    const isReal = typeof fd === 'number' && fd < FIRST_FD;
+    return createStream(files, kind, path, isReal ? { fs: undefined, ...options } : options);
+  };
+}
+
+/** Whether the innermost frame outside the simulator is Node's own. */
+function isCalledByNode(): boolean {
+  const { prepareStackTrace, stackTraceLimit } = Error;
+  Error.stackTraceLimit = 12;
+  Error.prepareStackTrace = (_, sites) => sites.map((site) => site.getFileName() ?? '');
+  const places = new Error().stack as unknown as string[];
+  Object.assign(Error, { prepareStackTrace, stackTraceLimit });
+  const simulator = `${dirname(dirname(places[0] as string))}/`;
+  const caller = places.find((place) => !place.startsWith(simulator));
+  return caller?.startsWith('node:') === true;
+}
