@@ -203,7 +203,8 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     const run = async (): Promise<void> => {
       try {
         const random = (): number => randomFraction(process);
-        const context = { sleep, random, signal, fakes: this.#observer.fakes };
+        const files = this.loop.files.promisesOf(host);
+        const context = { sleep, random, signal, files, fakes: this.#observer.fakes };
         refuseUnstarted('agent', await this.#options.agent(node, context));
       } catch (error) {
         if (!(signal.aborted && isCausedByStop(error))) this.loop.fail('agent', error);

@@ -1,4 +1,5 @@
 /** The options of `simulateCluster`, and their validation. */
+import type * as fs from 'node:fs/promises';
 import { FENCING } from '../../src/actors/options/vm-settings.ts';
 import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -87,6 +88,35 @@ export interface SimulatedCluster {
 export interface SimulatedContext<Fakes = void> extends AgentContext {
   /** What `setUp` returned. */
   readonly fakes: Fakes;
+  /**
+   * The host's simulated files, which `node:fs` also reaches in an agent. The test may keep this
+   * object, and use it at any time to read files or to put them there.
+   */
+  readonly files: Pick<
+    typeof fs,
+    | 'access'
+    | 'appendFile'
+    | 'chmod'
+    | 'chown'
+    | 'constants'
+    | 'copyFile'
+    | 'lstat'
+    | 'mkdir'
+    | 'mkdtemp'
+    | 'open'
+    | 'readdir'
+    | 'readFile'
+    | 'realpath'
+    | 'rename'
+    | 'rm'
+    | 'rmdir'
+    | 'stat'
+    | 'statfs'
+    | 'truncate'
+    | 'unlink'
+    | 'utimes'
+    | 'writeFile'
+  >;
 }
 
 /** The part of an agent's context that a real host can supply too. */
