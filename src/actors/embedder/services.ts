@@ -23,7 +23,8 @@ export class EmbedderServices {
   /** Throws if an actor's definition is invalid. */
   constructor(options: Pick<StartNodeOptions, 'actors'> & StreamsSettings) {
     this.#actors = new EmbedderActors(options.actors ?? [], (parts, scheduler) => {
-      this.#eachVm = new EachVm(parts, scheduler, this.gate);
+      const { succession } = this.#actors;
+      this.#eachVm = new EachVm(parts, { scheduler, gate: this.gate, succession });
       parts.view.preparations = this.#eachVm;
     });
     this.#streams = new EmbedderStreams(options, this.#actors.succession);

@@ -1,6 +1,7 @@
 /**
  * Makes VMs wait to come to this host until the embedder's program has had its turn to register
- * with `eachVm`. Each starter holds the gate shut until it has handed the node over.
+ * with `eachVm`. Each starter holds the gate shut until it has handed the node over. It also shuts
+ * while an actor that had registered is restarted.
  */
 import type { DwcpNode } from '../../api.ts';
 

@@ -35,6 +35,12 @@ export class Succession {
     return mark(() => (this.#running ? [this.#running] : []));
   }
 
+  /** The result says whether the instance whose code is on the stack has ended since. */
+  markEnd(): () => boolean {
+    const maker = this.#running;
+    return () => maker?.hasEnded === true;
+  }
+
   run<T>(caller: Caller, code: () => T): T {
     this.#running = caller;
     try {

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
+import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { startupGates } from '../../../src/actors/embedder/startup-gate.ts';
 import type { DwcpNode } from '../../../src/api.ts';
 import { memoryGuest } from '../../../src/hypervisors/memory-guest.ts';
-import type { EmbedderCase, TestCluster } from '../../conformance/embedder/cluster.ts';
+import type { EmbedderCase, Host, TestCluster } from '../../conformance/embedder/cluster.ts';
 import {
   eachVmCases,
   Follower,
@@ -12,9 +14,11 @@ import {
 } from '../../conformance/embedder/each-vm.ts';
 import { faultsOf, notesOf, probe } from '../../conformance/embedder/probe-actor.ts';
 import { until, untilEqual } from '../../util/until.ts';
+import { planOf, violationOf } from './agents.ts';
 import { runOnSimulatedNodes } from './run-cases.ts';
 
 const GUEST = memoryGuest({ name: 'vm', memoryBytes: SPEC.memoryBytes });
+const prepared = new WeakMap<DwcpNode, number>();
 const never = (): Promise<never> => new Promise(() => {});
 
 async function startVm(cluster: TestCluster): Promise<DwcpNode> {
@@ -71,8 +75,7 @@ const cases: readonly EmbedderCase[] = [
       {
         ...probe,
         initialState: (context) => {
-          const isInherited = (): boolean => context.node.migrations().length > 0;
-          const isArriving = isInherited();
+          const isArriving = context.node.migrations().length > 0;
           const prepare = (): void => assert.ok(!isArriving, `${host} has restarted`);
           context.node.eachVm({ prepare });
           return probe.initialState(context);
@@ -114,6 +117,69 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
+    name: 'a VM waits for a starter that has not handed the node over',
+    run: async (cluster) => {
+      const node = await startVm(cluster);
+      const admitVms = startupGates.get(cluster.node('host-1'))?.hold();
+      const { done } = node.migrate('vm', { to: 'host-1' });
+      await sleep(5_000);
+      const late = new Follower(cluster.node('host-1'));
+      admitVms?.();
+      await done;
+      await late.saw('prepare vm from host-0', 'run vm');
+    },
+  },
+  ...[false, true].map(
+    (passesSignal): EmbedderCase => ({
+      name: `a restarting actor is asked once for a VM, ${passesSignal ? 'with' : 'without'} its signal`,
+      actors: () => [
+        {
+          ...probe,
+          initialState: (context) => {
+            const { node, signal } = context;
+            node.eachVm({
+              signal: passesSignal ? signal : undefined,
+              prepare: () => prepared.set(node, (prepared.get(node) ?? 0) + 1),
+            });
+            return probe.initialState(context);
+          },
+        },
+      ],
+      run: async (cluster) => {
+        const node = cluster.node('host-0');
+        // Each crash doubles the pause before the restart.
+        for (let crash = 0; crash < 7; crash += 1)
+          await assert.rejects(node.actor(probe).ask({ verb: 'throw' }));
+        await node.adopt(GUEST);
+        assert.equal(prepared.get(node), 1);
+      },
+    }),
+  ),
+  {
+    name: 'a claim resumes a frozen copy only once the program has prepared for it again',
+    run: async (cluster) => {
+      const node = await startVm(cluster);
+      const { leader } = node.group();
+      const to = leader === 'host-1' ? 'host-2' : 'host-1';
+      const follower = new Follower(node);
+      await follower.saw('run vm');
+      // The destination goes away between the commit and its own knowledge of it.
+      const leading = cluster.node(leader as Host);
+      leading.events$.subscribe((event) => {
+        if (event.type === 'owner' && event.owner?.owner === to) void cluster.stop(to);
+      });
+      node.migrate('vm', { to }).done.catch(() => {});
+      await follower.saw('end vm: GUEST_UNKNOWN');
+
+      follower.refuse('no uplink');
+      await assert.rejects(node.claim('vm', 'ann'), /no uplink/);
+      await follower.saw('prepare vm from null', 'undo vm: INCOMPATIBLE');
+      follower.decide = () => assert.equal(node.owners()[0]?.owner, to);
+      assert.equal((await node.claim('vm', 'ann')).resumed, true);
+      await follower.saw('prepare vm from null', 'run vm');
+    },
+  },
+  {
     name: 'adopting the name of a VM on another host prepares nothing',
     run: async (cluster) => {
       await startVm(cluster);
@@ -123,7 +189,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'an exception of run is a fault, and invalid arguments are refused',
+    name: 'an exception of run or of a listener is a fault, and invalid arguments are refused',
     run: async (cluster) => {
       const node = await startVm(cluster);
       const faults = faultsOf(node);
@@ -133,6 +199,11 @@ const cases: readonly EmbedderCase[] = [
         [`run of eachVm for "vm" threw: in epoch ${node.owners()[0]?.epoch}`],
         'the fault is reported',
       );
+      node.eachVm({
+        run: ({ signal }) => signal.addEventListener('abort', () => assert.fail('late')),
+      });
+      await node.vms.stop('vm', { force: true });
+      await until(() => faults.some(({ message }) => /abort listener .* late/.test(message)));
       const usage = { code: 'ERR_DWCP_USAGE' };
       for (const bad of [
         null,
@@ -169,3 +240,30 @@ const cases: readonly EmbedderCase[] = [
 ];
 
 runOnSimulatedNodes([...eachVmCases, ...cases]);
+
+test('a failover passes over a host whose program refuses, which fails no simulation', async () => {
+  const asked: string[] = [];
+  const runs: string[] = [];
+  const violation = await violationOf(
+    async (node) => {
+      node.eachVm({
+        prepare: () => assert.notEqual(asked.push(node.id), 2, 'the first failover target refuses'),
+        run: () => void runs.push(node.id),
+      });
+      if (node.id !== 'host-2') return;
+      await node.vms.define('vm', SPEC);
+      await node.vms.start('vm', { host: node.id });
+    },
+    {
+      hosts: 3,
+      plan: planOf({ kind: 'host-loss', host: 2, atUs: 900_000, forUs: 1_000 }),
+      fencing: { afterMs: 2_000 },
+      survivesHostLoss: true,
+      timing: { chaosUs: 1_000_000 },
+      settled: () => runs.length === 2,
+    },
+  );
+  assert.equal(violation, null);
+  assert.deepEqual(asked.toSorted(), ['host-0', 'host-1', 'host-2']);
+  assert.deepEqual(runs, [asked[0], asked[2]]);
+});

@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulate } from '../../../sim/index.ts';
+import type { Copy } from '../../../sim/operations/site/copies.ts';
 import type { Site } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
@@ -13,8 +14,7 @@ import type { Preparations } from '../../../src/ports/preparations.ts';
 import { refusedByProgram } from '../../../src/protocols/vms/preparation.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
 
-const SEEDS = Number(process.env['DWCP_TEST_SEEDS'] ?? 3);
-const FIRST = Number(process.env['FIRST'] ?? 1);
+const SEEDS = Number(process.env['DWCP_TEST_SEEDS'] ?? 6);
 
 interface Consent {
   readonly host: string;
@@ -22,6 +22,8 @@ interface Consent {
   readonly fromUs: number;
   /** When the attempt ended. An agent's crash ends none. */
   toUs: number;
+  /** The copy that the host had then. One that arrived paused executes only later. */
+  instance?: number | undefined;
 }
 
 function program(site: Site, host: SimHost, consents: Consent[]): Preparations {
@@ -41,39 +43,44 @@ function program(site: Site, host: SimHost, consents: Consent[]): Preparations {
     });
     return () => {
       hasEnded = true;
-      if (consent !== null) consent.toUs = site.world.nowUs;
+      if (consent === null) return;
+      consent.toUs = site.world.nowUs;
+      const isHere = (copy: Copy): boolean => copy.process.vm === vm && site.copies.isListed(copy);
+      consent.instance = site.copies.on(host).find(isHere)?.process.instance;
     };
   };
   return { isNeeded: () => true, prepare };
 }
 
 test("a copy of a VM first executes while its host's program has accepted it", () => {
-  for (let seed = FIRST; seed < FIRST + SEEDS; seed += 1) {
+  for (let seed = 1; seed <= SEEDS; seed += 1) {
     const consents: Consent[] = [];
     const sites: Site[] = [];
+    const managedSinceUs = new Map<string, number>();
     const scenario = operationsScenario({
       onRun: ({ site }) => {
         sites.push(site);
+        site.journal.on('entry', (_, { vm }) => {
+          if (!managedSinceUs.has(vm)) managedSinceUs.set(vm, site.world.nowUs);
+        });
         site.journal.on('agentStarted', (host, { node }) => {
           node.view.preparations = program(site, host, consents);
         });
       },
     });
-    const { violation } = simulate(scenario, { seed });
-    if (violation) console.log(seed, violation.checker, violation.message);
+    assert.equal(simulate(scenario, { seed }).violation, null, `seed ${seed}`);
     const seen = new Set<number>();
     for (const { vm, host, instance, atUs } of sites[0]?.agents.log.starts ?? []) {
-      if (seen.has(instance)) continue;
+      // A domain may run before it is adopted.
+      const isJudged = !seen.has(instance) && atUs >= (managedSinceUs.get(vm) ?? Infinity);
       seen.add(instance);
       const covers = (each: Consent): boolean =>
-        each.host === host && each.vm === vm && each.fromUs <= atUs && atUs <= each.toUs;
-      if (!consents.some(covers))
-        console.log(
-          `seed ${seed}: ${vm} ran on ${host} at ${atUs}`,
-          consents.filter((c) => c.host === host && c.vm === vm && c.fromUs <= atUs).at(-1),
-          String([...(sites[0]?.features ?? [])]),
-        );
+        each.host === host &&
+        each.vm === vm &&
+        each.fromUs <= atUs &&
+        (atUs <= each.toUs || each.instance === instance);
+      assert.ok(!isJudged || consents.some(covers), `seed ${seed}: ${vm} on ${host} at ${atUs}`);
     }
-    assert.ok(seen.size > 0);
+    assert.ok(consents.length > 0);
   }
 });

@@ -2,22 +2,17 @@
 import type { DwcpNode, NodeEvent } from '../../../api.ts';
 import type { PreparationRequest, Preparations } from '../../../ports/preparations.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import type { Scheduler } from '../actors/scheduler.ts';
 import type { EmbedderParts } from '../parts.ts';
-import type { StartupGate } from '../startup-gate.ts';
-import { Aborts } from './aborts.ts';
 import { notComing, Preparation } from './preparation.ts';
 import { acceptRegistration, type Registration } from './registration.ts';
-import { type HostFacts, isFrozen, presentGuest, Stay } from './stay.ts';
+import { Registrations, type RegistrationsParts } from './registrations.ts';
+import { Signals } from './signals.ts';
+import { type HostFacts, isFrozen, presentGuest, Stay, type StayParts } from './stay.ts';
 
 export class EachVm implements Preparations {
   readonly #facts: HostFacts;
-  readonly #scheduler: Scheduler;
-  readonly #gate: StartupGate;
-  readonly #aborts: Aborts;
-  readonly #registrations = new Set<Registration>();
-  /** The function that ends each registration. */
-  readonly #ends = new Set<() => void>();
+  readonly #parts: StayParts & RegistrationsParts;
+  readonly #registrations: Registrations;
   readonly #preparations = new Map<string, Preparation>();
   readonly #stays = new Map<string, Stay>();
   #onException: EmbedderParts['onException'] = () => {};
@@ -25,11 +20,11 @@ export class EachVm implements Preparations {
   #isWatching = false;
   #isStopped = false;
 
-  constructor(facts: HostFacts, scheduler: Scheduler, gate: StartupGate) {
+  constructor(facts: HostFacts, parts: RegistrationsParts) {
+    const onException: EmbedderParts['onException'] = (error) => this.#onException(error);
     this.#facts = facts;
-    this.#scheduler = scheduler;
-    this.#gate = gate;
-    this.#aborts = new Aborts(scheduler);
+    this.#parts = { ...parts, onException, signals: new Signals(parts.scheduler, onException) };
+    this.#registrations = new Registrations(parts, (ended) => this.#unregistered(ended));
   }
 
   start({ onException }: EmbedderParts): DwcpNode['eachVm'] {
@@ -39,17 +34,17 @@ export class EachVm implements Preparations {
 
   stop(): void {
     this.#isStopped = true;
-    this.#aborts.flush();
+    this.#parts.signals.flush();
     for (const each of this.#preparations.values())
       each.nodeStopped(closed('the node has stopped'));
     this.#preparations.clear();
-    for (const end of this.#ends) end();
+    this.#registrations.endAll();
   }
 
   isNeeded(): boolean {
     // A stopping node has lost its registrations, and must not take that for their consent.
     if (this.#isStopped && this.#isWatching) return true;
-    return !this.#gate.isOpen || [...this.#registrations].some(({ prepare }) => prepare);
+    return !this.#parts.gate.isOpen || [...this.#registrations].some(({ prepare }) => prepare);
   }
 
   prepare(request: PreparationRequest, done: Completion<void>): () => void {
@@ -72,9 +67,7 @@ export class EachVm implements Preparations {
     this.#lastId += 1;
     const preparation = new Preparation(request, {
       self: this.#facts.self,
-      scheduler: this.#scheduler,
-      aborts: this.#aborts,
-      gate: this.#gate,
+      ...this.#parts,
       registrations: this.#registrations,
       id: this.#lastId,
     });
@@ -84,22 +77,17 @@ export class EachVm implements Preparations {
 
   #register(registration: Registration): () => void {
     if (this.#isStopped) throw closed('eachVm was called after the node had stopped');
-    const { signal } = registration;
-    if (signal?.aborted) return () => {};
-    const end = (): void => {
-      if (!this.#registrations.delete(registration)) return;
-      this.#ends.delete(end);
-      signal?.removeEventListener('abort', end);
-      const reason = closed(this.#isStopped ? 'the node has stopped' : 'eachVm has ended');
-      for (const preparation of this.#preparations.values()) preparation.unregistered(registration);
-      for (const stay of this.#stays.values()) stay.stop(registration, reason);
-    };
-    this.#registrations.add(registration);
-    this.#ends.add(end);
-    signal?.addEventListener('abort', end);
+    if (registration.signal?.aborted) return () => {};
+    const end = this.#registrations.add(registration);
     this.#watch();
     for (const stay of this.#stays.values()) stay.start(registration);
     return end;
+  }
+
+  #unregistered(registration: Registration): void {
+    const reason = closed(this.#isStopped ? 'the node has stopped' : 'eachVm has ended');
+    for (const preparation of this.#preparations.values()) preparation.unregistered(registration);
+    for (const stay of this.#stays.values()) stay.stop(registration, reason);
   }
 
   #watch(): void {
@@ -136,12 +124,7 @@ export class EachVm implements Preparations {
   }
 
   #beginStay(vm: string, epoch: number): void {
-    const onException: EmbedderParts['onException'] = (error) => this.#onException(error);
-    const stay = new Stay(vm, epoch, {
-      scheduler: this.#scheduler,
-      aborts: this.#aborts,
-      onException,
-    });
+    const stay = new Stay(vm, epoch, this.#parts);
     this.#stays.set(vm, stay);
     for (const registration of this.#registrations) stay.start(registration);
   }

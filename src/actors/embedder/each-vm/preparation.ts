@@ -8,15 +8,15 @@ import { type Completion, DwcpError, failed, succeeded } from '../../../util/err
 import { textOf } from '../actors/codec.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import type { StartupGate } from '../startup-gate.ts';
-import type { Aborts } from './aborts.ts';
 import type { Registration } from './registration.ts';
+import type { Signals } from './signals.ts';
 
 export interface PreparationParts {
   readonly self: string;
   readonly scheduler: Scheduler;
-  readonly aborts: Aborts;
+  readonly signals: Signals;
   readonly gate: StartupGate;
-  readonly registrations: ReadonlySet<Registration>;
+  readonly registrations: Iterable<Registration>;
   /** Unique on this node, and names the timers. */
   readonly id: number;
 }
@@ -31,7 +31,7 @@ export class Preparation {
   readonly #vm: string;
   readonly #from: string | null;
   readonly #parts: PreparationParts;
-  readonly #controller = new AbortController();
+  readonly #controller: AbortController;
   readonly #attempts = new Set<Attempt>();
   /** The attempts that have no answer yet. */
   readonly #waiting = new Set<Attempt>();
@@ -45,6 +45,7 @@ export class Preparation {
     this.#vm = vm;
     this.#from = from;
     this.#parts = parts;
+    this.#controller = parts.signals.create(vm);
   }
 
   get isOver(): boolean {
@@ -56,11 +57,10 @@ export class Preparation {
   }
 
   join(attempt: Attempt): void {
-    const { gate, scheduler } = this.#parts;
     this.#attempts.add(attempt);
     this.#waiting.add(attempt);
     if (this.#waiting.size === 1) this.#reportLater();
-    gate.whenOpen(() => scheduler.defer(() => this.#advance()));
+    this.#advanceLater();
   }
 
   leave(attempt: Attempt): void {
@@ -75,7 +75,7 @@ export class Preparation {
   abort(reason: DwcpError): void {
     if (this.#isOver) return;
     const waiting = this.#end();
-    this.#parts.aborts.add(this.#controller, reason);
+    this.#parts.signals.abortLater(this.#controller, reason);
     this.#parts.scheduler.defer(() => {
       for (const { done } of waiting) done(failed(reason));
     });
@@ -106,8 +106,14 @@ export class Preparation {
     return waiting;
   }
 
+  #advanceLater(): void {
+    const { gate, scheduler } = this.#parts;
+    gate.whenOpen(() => scheduler.defer(() => this.#advance()));
+  }
+
   /** Also calls the handlers that were registered while the others ran. */
   #advance(): void {
+    if (!this.#parts.gate.isOpen) return this.#advanceLater();
     for (const registration of this.#parts.registrations) {
       if (this.#waiting.size === 0) return;
       if (registration.prepare && !this.#called.has(registration)) void this.#call(registration);
@@ -134,7 +140,7 @@ export class Preparation {
     }
     if (!this.#pending.delete(registration)) return;
     scheduler.cancelTimer(timer);
-    scheduler.defer(() => this.#advance());
+    this.#advanceLater();
   }
 
   #refuse(why: string, cause?: unknown): void {

@@ -4,8 +4,8 @@ import { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import { handlerFailed } from '../guarded.ts';
-import type { Aborts } from './aborts.ts';
 import type { Registration } from './registration.ts';
+import type { Signals } from './signals.ts';
 
 export type HostFacts = Pick<ProtocolParts, 'self' | 'view' | 'ownership'>;
 
@@ -37,7 +37,7 @@ export function isFrozen({ name, state }: GuestStatus, { view }: HostFacts): boo
 
 export interface StayParts {
   readonly scheduler: Scheduler;
-  readonly aborts: Aborts;
+  readonly signals: Signals;
   readonly onException: (error: DwcpError) => void;
 }
 
@@ -55,7 +55,7 @@ export class Stay {
 
   start(registration: Registration): void {
     if (registration.run === undefined || this.#runs.has(registration)) return;
-    const controller = new AbortController();
+    const controller = this.#parts.signals.create(this.#vm);
     this.#runs.set(registration, controller);
     this.#parts.scheduler.defer(() => void this.#run(registration, controller.signal));
   }
@@ -67,7 +67,8 @@ export class Stay {
   }
 
   end(reason: DwcpError): void {
-    for (const controller of this.#runs.values()) this.#parts.aborts.add(controller, reason);
+    for (const controller of this.#runs.values())
+      this.#parts.signals.abortLater(controller, reason);
   }
 
   async #run({ run }: Registration, signal: AbortSignal): Promise<void> {

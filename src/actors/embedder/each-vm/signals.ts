@@ -1,0 +1,36 @@
+/** The signals of `eachVm`'s handlers. Their listeners are the embedder's code. */
+import type { DwcpError } from '../../../util/errors.ts';
+import type { Scheduler } from '../actors/scheduler.ts';
+import { handlerFailed } from '../guarded.ts';
+import { guardedController } from '../guarded-signal.ts';
+
+export class Signals {
+  readonly #scheduler: Scheduler;
+  readonly #onException: (error: DwcpError) => void;
+  readonly #due = new Map<AbortController, DwcpError>();
+
+  constructor(scheduler: Scheduler, onException: (error: DwcpError) => void) {
+    this.#scheduler = scheduler;
+    this.#onException = onException;
+  }
+
+  create(vm: string): AbortController {
+    return guardedController((thrown) =>
+      this.#onException(handlerFailed(`an abort listener of eachVm for "${vm}"`, thrown)),
+    );
+  }
+
+  /** For news that comes from inside one of dwcp's own actors. */
+  abortLater(controller: AbortController, reason: DwcpError): void {
+    if (this.#due.size === 0) this.#scheduler.defer(() => this.flush());
+    this.#due.set(controller, reason);
+  }
+
+  /** A stopping node calls it too, because its scheduler may not get another turn. */
+  flush(): void {
+    for (const [controller, reason] of this.#due) {
+      controller.abort(reason);
+      this.#due.delete(controller);
+    }
+  }
+}
