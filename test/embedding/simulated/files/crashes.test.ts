@@ -1,7 +1,7 @@
 /** What a crash does to a host's files. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type AgentContext, simulateCluster } from '../../../../sim/index.ts';
+import { type SimulatedContext, simulateCluster } from '../../../../sim/index.ts';
 import { type Agent, planOf } from '../agents.ts';
 
 type Files = SimulatedContext['files'];
