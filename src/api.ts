@@ -66,8 +66,8 @@ export interface DwcpNode extends AsyncDisposable {
   /** The ports on which this node listens. */
   readonly address: { readonly controlPort: number; readonly bulkPort: number };
   /**
-   * Resolves once the cluster has a leader and every peer is either connected or reports a
-   * `problem`.
+   * Resolves once the cluster has a leader and every peer is connected, reports a `problem`, or
+   * has been declared dead.
    */
   ready(options?: CallOptions): Promise<void>;
   /** Starts managing a VM on this host. Resolves with the VM's name. */

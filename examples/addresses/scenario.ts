@@ -23,6 +23,7 @@ export class Site {
     return {
       routed: () => [...this.routesOf(host)],
       route: async (vm, address) => {
+        assert.equal(this.addresses.get(vm) ?? address, address, `${vm} changed its address`);
         this.addresses.set(vm, address);
         this.routesOf(host).add(vm);
       },
@@ -36,8 +37,12 @@ export class Site {
   }
 }
 
-const running = (node: DwcpNode): string[] =>
-  node.guests().flatMap(({ name, state }) => (state === 'running' ? [name] : []));
+/** A source lists a VM until its migration is over, so the owner counts too. */
+function running(node: DwcpNode): string[] {
+  const owned = node.owners().flatMap(({ vm, owner }) => (owner === node.id ? [vm] : []));
+  return node.guests().flatMap(({ name, state }) => (state === 'running' && owned.includes(name) ? [name] : []));
+}
+
 const anyOf = <T>(items: readonly T[]): T | undefined => items[Math.floor(Math.random() * items.length)];
 
 export const scenario: ClusterScenario<Site> = {

@@ -1,6 +1,7 @@
 /** One world of `simulateCluster`: a shipped node on every host, with the embedder's agent on top. */
 import { NodeAssembly } from '../../src/actors/assembly/assembly.ts';
 import type { HostIdentity } from '../../src/actors/assembly/host-identity.ts';
+import { whenListed } from '../../src/actors/assembly/recovered-view.ts';
 import type { RunningNode } from '../../src/actors/assembly/running-node.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
@@ -83,7 +84,11 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       protocols: (host) => this.#assemble(host),
       vms: (host) => this.#guests.vmPorts(host, (target) => this.machines.powerCycle(target)),
       fencing: options.fencing && { ...options.fencing, ...POWER_SWITCH },
-      onStarted: (host, spawned, bulk) => this.#startNode(host, spawned, bulk),
+      onStarted: (host, spawned, bulk) => {
+        this.#requests.watch(host, spawned);
+        this.#guests.started(host, spawned);
+        whenListed(spawned.view, host.clock, () => this.#startNode(host, spawned, bulk));
+      },
       onExit: (host, error) => this.#exited(host, error),
     });
     this.agents = agents;
@@ -155,8 +160,6 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     const assembly = this.#assemblies.get(host) as NodeAssembly;
     const stopping = new AbortController();
     const { incarnation } = host;
-    this.#requests.watch(host, spawned);
-    this.#guests.started(host, spawned);
     const node = assembly.start(spawned, {
       random: randomOf(host),
       bulk,

@@ -74,7 +74,8 @@ export class Rest {
     if (stopping !== undefined) return `the agent of ${stopping.name} did not stop`;
     const away = this.#away();
     const isExpected = (host: SimHost): boolean => !this.#stopped.has(host) && !away.includes(host);
-    const down = agents.world.hosts.filter(isExpected).find((host) => agents.node(host) === null);
+    const running = nodes().map(({ id }) => id);
+    const down = agents.world.hosts.filter(isExpected).find(({ name }) => !running.includes(name));
     if (down !== undefined) return `the node of ${down.name} did not start`;
     // The stopped nodes may have taken the quorum with them.
     if (this.#stopped.size > 0 || !this.hasQuorum()) return null;

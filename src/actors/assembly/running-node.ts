@@ -154,7 +154,9 @@ export class RunningNode implements DwcpNode {
 
   ready(options: CallOptions = {}): Promise<void> {
     const { view, ownership } = this.#node;
-    const isTried = ({ id }: PeerAddress): boolean => view.links.has(id) || view.problems.has(id);
+    // A dead peer that is the side that dials causes no error here.
+    const isTried = ({ id }: PeerAddress): boolean =>
+      view.links.has(id) || view.problems.has(id) || view.unhealthy.get(id) === 'dead';
     const isReady = (): boolean =>
       ownership.group().leader !== null && this.#options.peers.every(isTried);
     const looking = new Subscription();

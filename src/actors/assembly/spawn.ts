@@ -47,7 +47,8 @@ import type { Protocol, ProtocolParts } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { recordsProtocol } from '../sync/records.ts';
-import { NodeView } from '../view/view.ts';
+import { recoveredView } from './recovered-view.ts';
+import type { NodeView } from '../view/view.ts';
 import { Adoption } from '../vms/adoption.ts';
 import { SpawnedVms } from '../vms/spawn.ts';
 import { HostVolumes, VOLUMES } from '../volumes/volumes.ts';
@@ -186,10 +187,7 @@ function spawnActors(
   done: Completion<SpawnedNode>,
 ): void {
   const { peers, ends } = opened;
-  const view = new NodeView();
-  for (const { reference } of opened.recovery.silent) {
-    view.silent.set(reference.name, reference.pid);
-  }
+  const view = recoveredView(opened.recovery);
   const links = new PeerLinks();
   const { bootCount, formerIdentity } = opened.group.boot;
   const wired = { ...parts, flags: view.flags };

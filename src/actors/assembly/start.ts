@@ -30,6 +30,7 @@ import { acceptNodeOptions } from '../options/accept.ts';
 import type { PbftParts } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateCarrier } from '../sync/state/carrier.ts';
+import { whenListed } from './recovered-view.ts';
 import { NodeAssembly, shutDown } from './assembly.ts';
 import { joinInstead, rememberPeers } from './founder.ts';
 import { IdentityOnDisk } from './host-identity.ts';
@@ -146,6 +147,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
       };
       spawnNode(host, { ...options, ...joining, log, warn, rdma, protocols }, ports, done);
     });
+    await new Promise<void>((done) => whenListed(node.view, parts.clock, done));
     if (halt.error !== null) throw halt.error;
     node.view.credentialsExpireWithin = (ms) => refusesPeersWithin(credentials, ms);
     rememberPeers(options, node);

@@ -56,6 +56,8 @@ export class NodeView {
   readonly endedInMigration: Set<string> = new Set();
   /** The outgoing migrations that this agent took over from its previous run. */
   readonly inherited: Set<string> = new Set();
+  /** Whether `guests` and `migrations` list all that this agent took over from its previous run. */
+  isRecoveryListed: () => boolean = () => true;
   readonly links: Map<string, BulkLink> = new Map();
   /** For each peer whose link is down or cannot transfer VM memory, the error that says why. */
   readonly problems: Map<string, DwcpError> = new Map();

@@ -87,7 +87,7 @@ test('the operator kills a host with its VM, and restarts hosts', async () => {
 
 const FAILING: readonly [string, Partial<ClusterOptions<unknown>>, string, RegExp][] = [
   ['the operator throws late', { operator: () => sleep(20_000).then(boom) }, 'operator', /boom/],
-  ['the operator names no host', { operator: (it) => it.kill('b') }, 'operator', /host-0/],
+  ['the operator names no host', { operator: (it) => it.kill('b') }, 'operator', /cannot be "b"/],
   ['the operator never returns', { operator: () => new Promise(() => {}) }, 'operator', /signal/],
   ['setUp throws', { setUp: boom }, 'set-up', /boom/],
   ['setUp is async', { setUp: async () => {} }, 'set-up', /must be synchronous/],

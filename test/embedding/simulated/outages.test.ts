@@ -111,6 +111,36 @@ test('a lost host excuses no goal that is never reached', async () => {
   assert.equal((await run(LOSS, { settled: () => false })).violation?.checker, 'settled');
 });
 
+test('a node that starts while a peer is lost becomes ready, whichever of them dials', async () => {
+  for (const host of [0, 2]) {
+    const ready: string[] = [];
+    const { violation } = await run(LOSS, {
+      plan: planOf({ ...LOSS, host }, { kind: 'crash', host: 1, atUs: 200_000, forUs: 1_000 }),
+      timing: { chaosUs: 1_000_000 },
+      agent: async (node) => {
+        await node.ready();
+        ready.push(node.id);
+      },
+      survivesHostLoss: true,
+      settled: () => ready.filter((id) => id === 'host-1').length === 2,
+    });
+    assert.equal(violation, null);
+  }
+});
+
+test('a restarted agent sees its VMs from its first line', async () => {
+  const seen: number[] = [];
+  const stops = [1, 2, 3, 4].map((step) => ({ ...STOP, atUs: step * 500_000 }));
+  await run(STOP, {
+    hosts: 1,
+    guests: { 'host-0': ['x'] },
+    plan: planOf(...stops),
+    timing: {},
+    agent: (node) => seen.push(node.guests().length),
+  });
+  assert.deepEqual(seen, [1, 1, 1, 1, 1]);
+});
+
 test('with fencing, the defined VM of a lost host fails over', async () => {
   const agent: Agent = async (node) => {
     if (node.id !== 'host-2') return;

@@ -1,0 +1,28 @@
+/**
+ * The view of a node that takes over from an earlier agent. Its actors list what they recovered only
+ * in their first turns, and a program that looked before then would take its VMs for gone.
+ */
+import type { Clock } from '../../ports/clock.ts';
+import { askedId } from '../ids.ts';
+import type { Recovery } from '../node/recovery.ts';
+import { NodeView } from '../view/view.ts';
+
+const LOOK_EVERY_US = 1_000;
+/** A VM may end before the first look, and is then never seen. */
+const LOOKS_MAX = 200;
+
+export function recoveredView({ silent, guests, incoming, arrivals, fences }: Recovery): NodeView {
+  const view = new NodeView();
+  for (const { reference } of silent) view.silent.set(reference.name, reference.pid);
+  const migrations = [...incoming.map(({ record }) => record.terms), ...[...arrivals, ...fences].map(({ record }) => record)];
+  view.isRecoveryListed = () =>
+    guests.every(({ guest }) => view.guests.has(guest.reference.name)) &&
+    migrations.every(({ migrationId }) => view.migrations.has(askedId(migrationId)));
+  return view;
+}
+
+/** Calls `done` once the view lists what was recovered, and inside this call if it does already. */
+export function whenListed(view: NodeView, clock: Clock, done: () => void, looks: number = 0): void {
+  if (view.isRecoveryListed() || looks === LOOKS_MAX) return done();
+  clock.setTimer(clock.nowUs() + LOOK_EVERY_US, () => whenListed(view, clock, done, looks + 1));
+}

@@ -1,0 +1,24 @@
+/** Both programs pass under default faults, and repeat exactly. `dwcp sim run` takes them for more seeds. */
+import '../../../sim/tripwires.ts';
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type ClusterScenario, simulateCluster } from '../../../sim/index.ts';
+import { scenario as images } from './images.ts';
+import { scenario as usage } from './usage.ts';
+
+const SEEDS = [1, 2, 3, 4];
+
+function passes<Fakes>(name: string, scenario: ClusterScenario<Fakes>): void {
+  test(`${name} passes, and a seed repeats`, async () => {
+    const hashes = [];
+    for (const seed of [...SEEDS, 1]) {
+      const { violation, warnings, traceHash } = await simulateCluster({ ...scenario, seed });
+      assert.deepEqual([violation, warnings], [null, []], `seed ${seed}`);
+      hashes.push(traceHash);
+    }
+    assert.equal(hashes.at(-1), hashes[0]);
+  });
+}
+
+passes('the address allocator', usage);
+passes('the image distributor', images);
