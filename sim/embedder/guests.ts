@@ -25,15 +25,33 @@ export class ClusterGuests {
 
   /** Call it for every new node. A host's first node starts the initial VMs. */
   started(host: SimHost, node: SpawnedNode): void {
-    node.view.events$.subscribe((event) => {
-      if (event.type !== 'guest' || event.status === null) return;
-      const history = this.#agents.log.vm(event.guest);
-      if (history.lostBecause === UNRECORDED) history.lostBecause = null;
-    });
+    this.#noteRecords(node);
     if (host.incarnation > 1) return;
     for (const name of this.#initial[host.name] ?? []) {
       node.adoption.adopt({ name, open: (done) => this.#boot(host, name, done) }, () => {});
     }
+  }
+
+  /** A node lists a VM that it is starting before the record is on disk, and that write may fail. */
+  #noteRecords({ view, adoption }: SpawnedNode): void {
+    const starting = new Set<string>();
+    const recorded = (vm: string): void => {
+      const history = this.#agents.log.vm(vm);
+      if (history.lostBecause === UNRECORDED) history.lostBecause = null;
+    };
+    view.events$.subscribe((event) => {
+      if (event.type !== 'guest' || event.status === null) return;
+      if (!starting.has(event.guest)) recorded(event.guest);
+    });
+    const adopt = adoption.adopt.bind(adoption);
+    adoption.adopt = (adoptee, done) => {
+      starting.add(adoptee.name);
+      return adopt(adoptee, (outcome) => {
+        starting.delete(adoptee.name);
+        if (outcome.ok) recorded(adoptee.name);
+        done(outcome);
+      });
+    };
   }
 
   /** Describes an initial VM that does not run, or that some host does not know yet. */

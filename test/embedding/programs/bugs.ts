@@ -67,7 +67,7 @@ export const BUGS: readonly Bug[] = [
     name: 'a time-out ends the agent',
     file: USAGE,
     edits: [['error.isRetryable', "error.isRetryable && error.code !== 'ERR_DWCP_TIMEOUT'"]],
-    symptom: /agent: .*no answer/,
+    symptom: /agent: .*timed out/,
   },
   {
     name: 'an image is written in place',
