@@ -37,10 +37,10 @@ export class Site {
   }
 }
 
-/** A source lists a VM until its migration is over, so the owner counts too. */
 function running(node: DwcpNode): string[] {
-  const owned = node.owners().flatMap(({ vm, owner }) => (owner === node.id ? [vm] : []));
-  return node.guests().flatMap(({ name, state }) => (state === 'running' && owned.includes(name) ? [name] : []));
+  // The source of a migration lists its VM for a moment after the destination has taken over.
+  const isOwned = (name: string) => node.owners().some(({ vm, owner }) => vm === name && owner === node.id);
+  return node.guests().filter(({ name, state, migrationId }) => state === 'running' && (migrationId === null || isOwned(name))).map(({ name }) => name);
 }
 
 const anyOf = <T>(items: readonly T[]): T | undefined => items[Math.floor(Math.random() * items.length)];
