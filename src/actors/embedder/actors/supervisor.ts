@@ -6,7 +6,7 @@ import {
   QUEUE_LENGTH_MAX,
 } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { Mailbox } from '../../host/mailbox.ts';
+import { type Letter, Mailbox } from '../../host/mailbox.ts';
 import { handlerFailed } from '../guarded.ts';
 import type { EmbedderParts } from '../parts.ts';
 import { textOf } from './codec.ts';
@@ -27,6 +27,8 @@ const FIRST_PAUSE_US = 50_000;
 const LONGEST_PAUSE_US = 5_000_000;
 /** An actor that has run for this long is again restarted without a pause. */
 const STABLE_US = 10_000_000;
+/** More than all messages and all live timers together. */
+const CROWDED = 3 * QUEUE_LENGTH_MAX;
 
 const FULL = refusal('ERR_DWCP_LIMIT', `its mailbox is full (${QUEUE_BOUNDS})`);
 const CRASH_HINT = 'It restarts from initialState. The exception is the cause of this error.';
@@ -55,6 +57,7 @@ export class Supervisor implements Job {
     this.#scheduler = scheduler;
     this.#stalls = new StallWatch({ actor: definition.name, host, scheduler, report });
     this.#timers = new ActorTimers(definition, scheduler, (timer) => {
+      if (this.#mailbox.size >= CROWDED) this.#dropEndedTimers();
       this.#mailbox.putReserved(timer);
       scheduler.schedule(this);
     });
@@ -97,9 +100,21 @@ export class Supervisor implements Job {
   #take({ fromSelf }: SupervisorParts): Delivery | null {
     const next = this.#mailbox.take()?.message;
     if (next === undefined) return null;
-    if ('id' in next) return this.#timers.take(next) ? fromSelf(next.payload) : null;
+    if ('id' in next) {
+      const payload = this.#timers.take(next);
+      return payload === null ? null : fromSelf(payload);
+    }
     this.#mailboxBytes -= next.payload.length;
     return next;
+  }
+
+  /** While the actor awaits, its callbacks may replace due timers without end. */
+  #dropEndedTimers(): void {
+    for (let left = this.#mailbox.size; left > 0; left -= 1) {
+      const { message, reserved } = this.#mailbox.take() as Letter<Delivery | ActorTimer>;
+      if (!reserved) this.#mailbox.offer(message);
+      else if (message.payload !== null) this.#mailbox.putReserved(message);
+    }
   }
 
   #startInstance(parts: SupervisorParts): void {

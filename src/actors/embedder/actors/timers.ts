@@ -12,7 +12,8 @@ import type { Scheduler } from './scheduler.ts';
 
 export interface ActorTimer {
   readonly id: string;
-  readonly payload: Uint8Array;
+  /** Null once the timer has ended, because it may wait in a mailbox for long after that. */
+  payload: Uint8Array | null;
 }
 
 const timerId: Form<string> = {
@@ -55,7 +56,8 @@ export class ActorTimers {
     const timer = this.#timers.get(id);
     if (timer === undefined) return;
     this.#timers.delete(id);
-    this.#bytes -= timer.payload.length;
+    this.#bytes -= timer.payload?.length ?? 0;
+    timer.payload = null;
     this.#scheduler.cancelTimer(this.#keyOf(id));
   }
 
@@ -63,11 +65,10 @@ export class ActorTimers {
     for (const id of this.#timers.keys()) this.cancel(id);
   }
 
-  /** Ends a timer that is due. Returns false if it has been cancelled or replaced meanwhile. */
-  take(timer: ActorTimer): boolean {
-    if (this.#timers.get(timer.id) !== timer) return false;
-    this.cancel(timer.id);
-    return true;
+  /** Ends a timer that is due. Returns null if it has been cancelled or replaced meanwhile. */
+  take({ id, payload }: ActorTimer): Uint8Array | null {
+    if (payload !== null) this.cancel(id);
+    return payload;
   }
 
   #keyOf(id: string): string {
