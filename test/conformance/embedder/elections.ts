@@ -33,7 +33,8 @@ export const electionCases: readonly EmbedderCase[] = [
       const leaving = new AbortController();
       const first = stand(a, { ...LONG, signal: leaving.signal });
       const one = await until(() => first.terms[0]);
-      const second = stand(b, LONG);
+      // A stop gives up on the release if the machine stalls, and then this lease must expire.
+      const second = stand(b, { ttlMs: 30_000 });
       assert.equal(await early, a.id);
       const guard = { ...PATIENT, ifHeld: { ...one.lease } };
       const revision = await notes(c).put('x', 'one', { ...guard, ifRevision: 0 });

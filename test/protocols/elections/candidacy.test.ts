@@ -165,6 +165,18 @@ test('terms never overlap, and one begins and lasts once the faults have ended',
   );
 });
 
+test('a renewal counts from when it was sent, however late its answer comes', () => {
+  const world = new World([PLAIN, PLAIN]);
+  world.run(500);
+  MISHAPS.deaf(world.host(0));
+  world.run(2000);
+  Object.assign(world.host(0), { canHear: true, canSend: false });
+  world.run(1000);
+  assert.deepEqual(world.holders(), [world.host(0)]);
+  world.run(1000);
+  assert.deepEqual(world.holders(), [world.host(1)]);
+});
+
 test('the holder renews three times in its time to live, and a candidate proposes nothing', () => {
   const world = new World([PLAIN, { ...PLAIN, ttlMs: 100 }]);
   world.run(30_500);

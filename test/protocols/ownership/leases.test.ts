@@ -182,9 +182,17 @@ test('a host of data format 4 gets a link only until leases have begun', () => {
   const log = new AppliedLog({ initialVoters: machine.hosts.initialVoters }, () => {});
   log.machine.restore(machine.encode());
   const known = { identity: machine.upgrade.identity, directoryId: 'a', starts: [] };
-  const start = { directoryId: 'a', history: [] };
+  const start = { directoryId: 'a', bootCount: 1, history: [] };
   const idle = () => null;
-  const gate = new Gatekeeper({ host: 'a', start, known, keep: idle, seat: idle, send: idle, onOutdated: idle });
+  const gate = new Gatekeeper({
+    host: 'a',
+    start,
+    known,
+    keep: idle,
+    seat: idle,
+    send: idle,
+    onOutdated: idle,
+  });
   gate.watch(log);
   gate.met('b', encodeIntroduction({ ...known, directoryId: 'b', format: 4 }));
   gate.met('c', encodeIntroduction({ ...known, directoryId: 'c', format: 5 }));
