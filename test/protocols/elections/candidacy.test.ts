@@ -171,7 +171,9 @@ test('a renewal counts from when it was sent, however late its answer comes', ()
   MISHAPS.deaf(world.host(0));
   world.run(2000);
   Object.assign(world.host(0), { canHear: true, canSend: false });
-  world.run(1000);
+  world.run(100);
+  MISHAPS.cutOff(world.host(0));
+  world.run(900);
   assert.deepEqual(world.holders(), [world.host(0)]);
   world.run(1000);
   assert.deepEqual(world.holders(), [world.host(1)]);
