@@ -9,7 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { test } from 'node:test';
 import type { ClusterRun } from '../../../../sim/embedder/cluster-run.ts';
 import { clusterScenario } from '../../../../sim/embedder/scenario.ts';
-import { type SimulatedContext, type Fault, simulate } from '../../../../sim/index.ts';
+import { type Fault, type SimulatedContext, simulate } from '../../../../sim/index.ts';
 import { inOwnTask } from '../../../../sim/world/promises.ts';
 import { type Agent, planOf, runToEnd, violationOf } from '../agents.ts';
 
