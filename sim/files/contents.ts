@@ -3,6 +3,8 @@ import type { RandomStream } from '../../src/ports/random.ts';
 
 /** A crash keeps or loses a page as a whole. */
 export const PAGE_BYTES = 4096;
+/** One allocation for each page is slow, and a single page keeps its whole allocation alive. */
+const PAGES_PER_ALLOCATION = 16;
 
 /** A missing page reads as zeros. Pages never change, so that both versions can share them. */
 type Pages = Map<number, Uint8Array>;
@@ -39,8 +41,15 @@ export class Contents {
   }
 
   write(position: number, bytes: Uint8Array): void {
+    let spare = new Uint8Array();
     for (const { index, from, to, done } of spans(position, bytes.length)) {
-      const page = this.#pages.get(index)?.slice() ?? new Uint8Array(PAGE_BYTES);
+      if (spare.length === 0) {
+        const pagesLeft = Math.ceil((from + bytes.length - done) / PAGE_BYTES);
+        spare = new Uint8Array(Math.min(pagesLeft, PAGES_PER_ALLOCATION) * PAGE_BYTES);
+      }
+      const page = spare.subarray(0, PAGE_BYTES);
+      spare = spare.subarray(PAGE_BYTES);
+      if (to - from < PAGE_BYTES) page.set(this.#pages.get(index) ?? []);
       page.set(bytes.subarray(done, done + to - from), from);
       this.#pages.set(index, page);
       this.#dirty.add(index);

@@ -42,15 +42,13 @@ export function* mkdtemp(
 ): Operation<string | Buffer> {
   const prefix = pathOf(start);
   const options = optionsOf(given);
+  const chance = kernel.host.random('files/mkdtemp');
   for (;;) {
+    const letters = Array.from({ length: 6 }, () => LETTERS[chance.below(LETTERS.length)]);
+    const path = prefix + letters.join('');
     try {
-      return yield* systemCall({ syscall: 'mkdtemp', path: `${prefix}XXXXXX` }, () => {
-        const chance = kernel.host.random('files/mkdtemp');
-        const letters = Array.from({ length: 6 }, () => LETTERS[chance.below(LETTERS.length)]);
-        const path = prefix + letters.join('');
-        kernel.mkdir(path, 0o700);
-        return encodeName(path, options);
-      });
+      yield* systemCall({ syscall: 'mkdtemp', path }, () => kernel.mkdir(path, 0o700));
+      return encodeName(path, options);
     } catch (error) {
       if (!hasCode(error, 'EEXIST')) throw error;
     }

@@ -5,6 +5,7 @@ import {
   flagsOf,
   integerOf,
   modeOf,
+  type Options,
   optionsOf,
   pathOf,
   positionOf,
@@ -96,13 +97,14 @@ export function truncate(kernel: Kernel, file: unknown, length?: unknown): Opera
   return withFile(kernel, file, ['r+'], (fd) => ftruncate(kernel, fd, length));
 }
 
-export function readFile(
+export function* readFile(
   kernel: Kernel,
   file: unknown,
   given?: unknown,
 ): Operation<Buffer | string> {
   const options = optionsOf(given);
-  return withFile(kernel, file, [options.flag], function* (fd) {
+  yield* refuseAborted(options);
+  return yield* withFile(kernel, file, [options.flag], function* (fd) {
     const bytes = yield* systemCall({ syscall: 'read' }, () => {
       throwIfAborted(options);
       const length = kernel.bytesLeft(fd);
@@ -126,11 +128,7 @@ export function* writeFile(
 ): Operation {
   const options = optionsOf(given);
   const bytes = bytesOf(data, options.encoding);
-  if (options.signal?.aborted) {
-    // A callback gets this error, unlike one about the arguments.
-    yield 'open';
-    throwIfAborted(options);
-  }
+  yield* refuseAborted(options);
   yield* withFile(kernel, file, [options.flag || 'w', options.mode], function* (fd) {
     for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
       throwIfAborted(options);
@@ -179,6 +177,12 @@ export function* copyFile(kernel: Kernel, from: unknown, to: unknown, mode?: unk
     kernel.close(source);
     if (target !== null) kernel.close(target);
   }
+}
+
+/** It waits first, because a callback gets this error, unlike one about the arguments. */
+function* refuseAborted(options: Options): Operation {
+  if (options.signal?.aborted) yield 'open';
+  throwIfAborted(options);
 }
 
 /** `file` is a descriptor, which stays open, or a path. */

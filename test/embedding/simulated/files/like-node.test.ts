@@ -23,7 +23,7 @@ const under = (path: string): string => `${root}/${path}`;
 const plainPath = one('a', 'b', 'd', 'e', 'd/a', 'd/b', 'd/d', 'd/d/a', 'a/a', 'e/d', 'é').map(
   under,
 );
-const oddPath = one('a/', 'd/', 'e/', 'd/.', 'd/../a', 'e/../a', 'd//a', 'x'.repeat(256));
+const oddPath = one('a/', 'd/', 'e/', 'd/.', 'd/../a', 'e/../a', 'd//a');
 const path = fc.oneof({ arbitrary: plainPath, weight: 5 }, oddPath.map(under));
 const size = one(0, 1, 7, 4_095, 4_096, 4_097, 9_000);
 const position = fc.option(size);
@@ -50,9 +50,15 @@ const step = fc.oneof(
   byPath('mkdir', plainPath, fc.constant({ recursive: true })),
   byPath('readdir', path, some({ withFileTypes: fc.boolean() })),
   byPath('stat', path),
+  byPath(
+    'writeFile',
+    one(255, 256).map((length) => under('x'.repeat(length))),
+    data,
+  ),
   byPath('access', path, one(undefined, fs.constants.W_OK, fs.constants.X_OK)),
   byPath('chmod', path, one(0o700, 0o755)),
-  byPath('rename', path, path),
+  // With two things wrong at once, the error would depend on the kernel's release.
+  byPath('rename', one('b', 'e').map(under), path),
   byPath('rename', plainPath, plainPath),
   promised('rm', plainPath, some({ recursive: fc.boolean(), force: fc.boolean() })),
   byPath('unlink', path),
@@ -152,8 +158,5 @@ test('random calls of node:fs have the same results in an agent as on a real dis
     });
     assert.deepEqual(simulated, real);
   });
-  await fc.assert(property, {
-    numRuns: Number(process.env['RUNS'] ?? 60),
-    includeErrorInReport: true,
-  });
+  await fc.assert(property, { numRuns: 60, includeErrorInReport: true });
 });
