@@ -10,6 +10,7 @@ import {
   areTripwiresActive,
   callerHere,
   intercept,
+  refuseLeftovers,
   withoutTripwires,
 } from '../tripwires.ts';
 import type { SimEvent } from '../world/event-queue.ts';
@@ -18,18 +19,22 @@ import type { World } from '../world/world.ts';
 import { ENDLESS_JOBS, JobQueue } from './job-queue.ts';
 import { OutsidePromises } from './outside-promises.ts';
 import { hostProcess, observerProcess, type SimProcess } from './process.ts';
+import { SeededBytes } from './random-bytes.ts';
 import {
   allowOutput,
   confineListeners,
   outputSubstitute,
+  RealIoWatch,
   takeRejections,
-  watchRealIo,
 } from './real-world.ts';
 import { clockSubstitutes, randomSubstitutes, timerSubstitutes } from './substitutes.ts';
 import { SimTimers } from './timers.ts';
 
 /** The process to which the running code belongs. It follows promises, ticks and timers. */
 const running = new AsyncLocalStorage<SimProcess>();
+/** The processes of ended runs that wait for something real, and so may wake. */
+const leftovers = new WeakSet<SimProcess>();
+let hasLeftovers = false;
 
 export class SimEventLoop implements Disposable {
   readonly observer: SimProcess;
@@ -38,6 +43,10 @@ export class SimEventLoop implements Disposable {
   readonly #jobs: JobQueue;
   readonly #processes = new Map<SimHost, SimProcess>();
   readonly #undo: readonly (() => void)[];
+  readonly #outside: OutsidePromises;
+  readonly #realIo: RealIoWatch;
+  /** Every process of the run, including those that have crashed. */
+  readonly #everStarted: SimProcess[] = [];
 
   constructor(world: World) {
     this.#world = world;
@@ -45,9 +54,11 @@ export class SimEventLoop implements Disposable {
     this.observer = observerProcess(world);
     const current = (): SimProcess => this.#current();
     this.timers = new SimTimers(current, (callback) => this.#call(callback));
+    const bytes = new SeededBytes(current, this.timers, simulatedCaller);
     const substitutes: Readonly<Record<string, AnyFunction>> = {
       ...clockSubstitutes(current),
       ...randomSubstitutes(current),
+      ...bytes.substitutes(),
       ...timerSubstitutes(this.timers),
       'process.nextTick': this.#queueing((job) => process.nextTick(job)),
       queueMicrotask: this.#queueing((job) => queueMicrotask(job)),
@@ -55,7 +66,12 @@ export class SimEventLoop implements Disposable {
     const outside = new OutsidePromises(() =>
       isSimulated() ? `${current().name}: the code at ${simulatedCaller()}` : null,
     );
+    this.#outside = outside;
     world.checkers.push({ name: 'tripwire', audit: () => outside.audit() });
+    this.#realIo = new RealIoWatch(
+      () => areTripwiresActive() && isSimulated(),
+      (kind) => this.#startedRealIo(kind),
+    );
     this.#undo = [
       outside.stop,
       intercept({
@@ -67,7 +83,8 @@ export class SimEventLoop implements Disposable {
       allowOutput(process.stderr),
       confineListeners(),
       takeRejections((reason) => this.fail('unhandled-rejection', reason)),
-      watchRealIo((kind) => this.#startedRealIo(kind)),
+      () => this.#realIo.stop(),
+      () => bytes.end(),
     ];
     world.perform = (event) => this.#perform(event);
   }
@@ -77,6 +94,7 @@ export class SimEventLoop implements Disposable {
     if (known?.isAlive()) return known;
     const started = hostProcess(host);
     this.#processes.set(host, started);
+    this.#everStarted.push(started);
     return started;
   }
 
@@ -90,7 +108,13 @@ export class SimEventLoop implements Disposable {
   [Symbol.dispose](): void {
     for (const undo of this.#undo) undo();
     this.#jobs[Symbol.dispose]();
-    running.disable();
+    if (this.#realIo.mayCallBack || this.#outside.isAwaited) {
+      for (const process of [this.observer, ...this.#everStarted]) leftovers.add(process);
+      hasLeftovers = true;
+      refuseLeftovers(isLeftover);
+    }
+    // Following the context slows every promise, so it goes on only to recognise leftovers.
+    if (!hasLeftovers) running.disable();
   }
 
   #perform(event: SimEvent): void {
@@ -125,11 +149,10 @@ export class SimEventLoop implements Disposable {
   }
 
   #startedRealIo(kind: string): void {
-    if (!areTripwiresActive() || !isSimulated()) return;
     const what = `real I/O or a real timer (${kind}) was started at ${simulatedCaller()}, and cannot finish in a simulation`;
     this.#violate(
       'tripwire',
-      `${what}: load modules before the run, and dwcp/sim before them, as with node --import dwcp/sim`,
+      `${what}: give the agent a fake from setUp. Load modules before the run, and dwcp/sim before them, as with node --import dwcp/sim`,
     );
   }
 
@@ -144,4 +167,9 @@ function simulatedCaller(): string {
 
 function isSimulated(): boolean {
   return running.getStore() !== undefined;
+}
+
+function isLeftover(): boolean {
+  const process = running.getStore();
+  return process !== undefined && leftovers.has(process);
 }

@@ -33,6 +33,10 @@ export class OutsidePromises {
     }) as () => void;
   }
 
+  get isAwaited(): boolean {
+    return this.#waits.size > 0;
+  }
+
   audit(): Finding | null {
     const [wait] = this.#waits.values();
     if (wait === undefined) return null;

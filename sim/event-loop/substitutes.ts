@@ -24,10 +24,6 @@ export function clockSubstitutes(current: () => SimProcess): Substitutes {
   };
 }
 
-/**
- * Random bytes have no substitute: libraries keep a pool of them, which would carry one run's bytes
- * into the next.
- */
 export function randomSubstitutes(current: () => SimProcess): Substitutes {
   const digit = (from: string): string => from.charAt(current().random.below(from.length));
   const uuid = (): string =>
@@ -38,6 +34,10 @@ export function randomSubstitutes(current: () => SimProcess): Substitutes {
     'Math.random': () => randomFraction(current()),
     'node:crypto.randomUUID': uuid,
     'crypto.randomUUID': uuid,
+    'node:crypto.randomUUIDv7': () => {
+      const time = current().clock.wallMs().toString(16).padStart(12, '0');
+      return `${time.slice(0, 8)}-${time.slice(8)}-7${uuid().slice(15)}`;
+    },
   };
 }
 

@@ -1,7 +1,7 @@
 /** Each way in which `simulateCluster` must fail a run, or refuse its options. */
 import './saved-early.ts';
 import assert from 'node:assert/strict';
-import { generateKeyPairSync, generatePrime, randomBytes, sign } from 'node:crypto';
+import { generateKeyPairSync, generatePrime, sign } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -42,10 +42,10 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     'catches a tripwire',
     () =>
       Promise.resolve()
-        .then(() => randomBytes(1))
+        .then(() => generateKeyPairSync('ed25519'))
         .catch(() => {}),
     'tripwire',
-    /randomBytes.*violations\.test.*give the agent a fake/,
+    /generateKeyPairSync.*violations\.test.*give the agent a fake from setUp/,
   ],
   ['fetches', () => fetch('data:,'), 'tripwire', /fetch/],
   ['compresses on a thread', () => promisify(zlib.gzip)('text'), 'tripwire', /zlib\.gzip/],

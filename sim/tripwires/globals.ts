@@ -1,0 +1,58 @@
+/** Guards the clocks, the timers and the other global functions. */
+import { webcrypto } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
+import timers from 'node:timers';
+import timersPromises from 'node:timers/promises';
+import { CHANCE, check, NETWORK, TIME, timekeepers, UNORDERED } from './check.ts';
+import { functionsOf, guard } from './guard.ts';
+
+export function guardGlobals(): void {
+  guardTime();
+  guard(Math, 'Math', ['random'], CHANCE);
+  guard(Object.getPrototypeOf(webcrypto), 'crypto', ['randomUUID'], CHANCE);
+  const subtle = Object.getPrototypeOf(webcrypto.subtle) as object;
+  guard(subtle, 'crypto.subtle', functionsOf(subtle), UNORDERED);
+  guard(Atomics, 'Atomics', ['waitAsync'], UNORDERED);
+  // The object is missing under `node --jitless`.
+  const webAssembly = Reflect.get(globalThis, 'WebAssembly') ?? {};
+  guard(webAssembly, 'WebAssembly', ['compile', 'instantiate'], UNORDERED);
+  const connecting = ['fetch', 'WebSocket', 'EventSource', 'BroadcastChannel'];
+  guard(globalThis, 'globalThis', connecting, NETWORK);
+  const collected = 'when the collector runs is not repeatable';
+  guard(globalThis, 'globalThis', ['WeakRef', 'FinalizationRegistry'], collected);
+}
+
+function guardTime(): void {
+  guardDate();
+  guard(Object.getPrototypeOf(performance), 'performance', ['now', 'mark', 'measure'], TIME);
+  guard(process, 'process', ['hrtime', 'uptime', 'nextTick', 'cpuUsage', 'memoryUsage'], TIME);
+  const setters = ['setTimeout', 'setInterval', 'setImmediate'];
+  guard(globalThis, 'globalThis', [...setters, 'queueMicrotask'], TIME);
+  guard(timers, 'node:timers', setters, TIME);
+  guard(timersPromises, 'node:timers/promises', setters, TIME);
+  const cancellers = ['clearTimeout', 'clearInterval', 'clearImmediate'];
+  guard(globalThis, 'globalThis', cancellers, null);
+  guard(timers, 'node:timers', cancellers, null);
+  guard(AbortSignal, 'AbortSignal', ['timeout'], TIME);
+  guard(Object.getPrototypeOf(timersPromises.scheduler), 'scheduler', ['wait', 'yield'], TIME);
+}
+
+/** `new Date(ms)` is arithmetic and stays legal; reading the current time does not. */
+function guardDate(): void {
+  const original = Date;
+  const realNow = original.now;
+  const now = (what: string): number => (check(what, TIME) ?? realNow)() as number;
+  original.now = () => now('Date.now');
+  const proxy = new Proxy(original, {
+    apply: (target) => new target(now('Date()')).toString(),
+    construct: (target, args, newTarget) =>
+      Reflect.construct(
+        target,
+        args.length === 0 ? [now('new Date()')] : args,
+        newTarget,
+      ) as object,
+  });
+  original.prototype.constructor = proxy;
+  globalThis.Date = proxy;
+  timekeepers.push([globalThis, 'Date', proxy], [original, 'now', original.now]);
+}

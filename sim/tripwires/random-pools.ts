@@ -1,0 +1,42 @@
+/**
+ * Guards the functions that fill a buffer with random bytes, and finds the pools that nanoid and
+ * uuid fill with them. A pool would carry real bytes into a run, and seeded bytes out of it.
+ */
+import crypto from 'node:crypto';
+import { isCalledBy } from './callers.ts';
+import { CHANCE } from './check.ts';
+import { type Applies, guard } from './guard.ts';
+
+/** The smallest pool of nanoid. Keys, nonces and ids are shorter. */
+export const POOL_BYTES_MIN = 128;
+/** These files compare their position with the pool's `length` before each use. */
+const KNOWN_LIBRARY = /\/node_modules\/(?:nanoid\/index\.c?js|uuid\/[\w/-]+\/rng\.js)\b/;
+
+const filled = new Set<object>();
+const emptied = new WeakSet<object>();
+
+export function guardRandomBytes(): void {
+  const notePool: Applies = ([buffer]) => {
+    if (!(buffer instanceof Uint8Array) || buffer.byteLength < POOL_BYTES_MIN) return true;
+    if (emptied.delete(buffer)) Reflect.deleteProperty(buffer, 'length');
+    if (!filled.has(buffer) && isCalledBy(KNOWN_LIBRARY)) filled.add(buffer);
+    return true;
+  };
+  guard(crypto, 'node:crypto', ['randomFillSync'], CHANCE, notePool);
+  guard(Object.getPrototypeOf(crypto.webcrypto), 'crypto', ['getRandomValues'], CHANCE, notePool);
+  // Old names of `randomBytes`, which a walk over the module's keys does not find.
+  guard(crypto, 'node:crypto', ['pseudoRandomBytes', 'prng', 'rng'], CHANCE);
+}
+
+export function isKnownPool(buffer: object): boolean {
+  return filled.has(buffer);
+}
+
+/** A library's position in its pool is private, but a pool of no length counts as used up. */
+export function emptyKnownPools(): void {
+  for (const pool of filled) {
+    Object.defineProperty(pool, 'length', { configurable: true, value: 0 });
+    emptied.add(pool);
+  }
+  filled.clear();
+}

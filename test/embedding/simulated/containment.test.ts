@@ -1,0 +1,244 @@
+/** An agent's calls must not reach the test's own directory, servers and child process. */
+import './saved-early.ts';
+import assert from 'node:assert/strict';
+import childProcess, { execFile, execFileSync, spawn } from 'node:child_process';
+import cluster from 'node:cluster';
+import dgram from 'node:dgram';
+import dns from 'node:dns/promises';
+import { once } from 'node:events';
+import fs from 'node:fs';
+import http from 'node:http';
+import http2 from 'node:http2';
+import { createRequire } from 'node:module';
+import net from 'node:net';
+import os from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { promisify } from 'node:util';
+import v8 from 'node:v8';
+import { Worker } from 'node:worker_threads';
+import { TripwireError } from '../../../sim/index.ts';
+import { until } from '../../util/until.ts';
+import { runToEnd, violationOf } from './agents.ts';
+import { early, realSetTimeout } from './saved-early.ts';
+
+const require = createRequire(import.meta.url);
+const host = '127.0.0.1';
+const directory = fs.mkdtempSync(join(os.tmpdir(), 'dwcp-contain-'));
+const path = join(directory, 'made');
+const kept = join(directory, 'kept');
+const file = await fs.promises.open(kept, 'w');
+const script = join(directory, 'script.cjs');
+fs.writeFileSync(script, `require('node:fs').writeFileSync(${JSON.stringify(path)}, '')`);
+
+/** What the servers and the child have received. */
+const arrived: string[] = [];
+
+async function listen(server: net.Server): Promise<number> {
+  await once(server.listen(0, host), 'listening');
+  return (server.address() as net.AddressInfo).port;
+}
+
+const web = http.createServer((_, response) => response.end(void arrived.push('request')));
+web.on('connection', () => arrived.push('connection')).keepAliveTimeout = 0;
+const port = await listen(web);
+const url = `http://${host}:${port}`;
+const agent = new http.Agent({ keepAlive: true });
+const get = (): Promise<unknown> =>
+  new Promise((resolve) => http.get(url, { agent }, (reply) => reply.resume().on('end', resolve)));
+await get();
+const socket = net.connect(port, host);
+await once(socket, 'connect');
+
+const idle = net.createServer();
+await listen(idle);
+
+const web2 = http2.createServer();
+web2.on('stream', (stream) => stream.on('data', () => arrived.push('data')));
+web2.on('stream', () => arrived.push('stream'));
+const session = http2.connect(`http://${host}:${await listen(web2)}`);
+const upload = session.request({ ':method': 'POST' });
+await once(web2, 'stream');
+
+const udp = dgram.createSocket('udp4').on('message', () => arrived.push('datagram'));
+await once(udp.bind(0, host), 'listening');
+const udpPort = udp.address().port;
+const resolver = new dns.Resolver({ tries: 1, timeout: 100 });
+resolver.setServers([`${host}:${udpPort}`]);
+
+const child = spawn('cat');
+child.stdout.on('data', (data) => arrived.push(`echo ${data}`));
+const pid = child.pid as number;
+const worker = new Worker('setInterval(() => {}, 1e6)', { eval: true });
+await once(worker, 'online');
+arrived.length = 0;
+
+after(async () => {
+  for (const each of [agent, socket, upload, session]) each.destroy();
+  for (const each of [web, web2, idle, udp]) each.close();
+  child.kill();
+  await Promise.all([worker.terminate(), file.close()]);
+  fs.rmSync(directory, { recursive: true });
+});
+
+const REQUEST = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
+const ignore = (): void => {};
+
+/** Each call, and the name under which it must be refused. */
+const CALLS: readonly (readonly [refused: string, call: () => unknown])[] = [
+  ['node:child_process.execFile', () => promisify(execFile)('touch', [path])],
+  ['node:child_process.exec', () => promisify(childProcess.exec)(`touch ${path}`)],
+  ['node:child_process.spawnSync', () => require('node:child_process').spawnSync('touch', [path])],
+  ['node:cluster.setupPrimary', () => cluster.setupPrimary({ exec: script })],
+  ['node:worker_threads.Worker', () => new Worker(script)],
+  ['node:v8.writeHeapSnapshot', () => v8.writeHeapSnapshot(path)],
+  ['process.report.writeReport', () => process.report.writeReport(path)],
+  ['process.chdir', () => process.chdir(directory)],
+  ['process.umask', () => process.umask(process.umask())],
+  ['node:os.setPriority', () => os.setPriority(pid, 19)],
+  ['node:net.Socket', () => new net.Socket().connect(port, host)],
+  ['node:http2.connect', () => http2.connect(url)],
+  ['node:dns/promises.lookup', () => dns.lookup(host)],
+  // Objects from before the run.
+  ['net.Socket.write', () => socket.write(REQUEST)],
+  ['net.Socket.destroy', () => socket.destroy()],
+  ['net.Socket.write', () => child.stdin.write('text')],
+  ['net.Server.close', () => idle.close()],
+  ['Http2Session.request', () => session.request()],
+  ['Http2Stream.write', () => upload.write('text')],
+  ['dgram.Socket.send', () => udp.send('text', udpPort, host)],
+  ['ChannelWrap.queryA', () => resolver.resolve4('a.test')],
+  ['ChildProcess.kill', () => child.kill()],
+  ['Worker.terminate', () => worker.terminate()],
+  ['node:fs binding.writeBuffer', () => file.writeFile('text')],
+  // Functions from before the simulator.
+  ['ChildProcess.spawn', () => early.execFile('touch', [path])],
+  ['node:spawn_sync binding.spawn', () => early.childProcess.execSync(`touch ${path}`)],
+  ['node:fs binding.mkdir', () => early.fs.mkdirSync(path)],
+  ['node:fs binding.writeFileUtf8', () => early.fs.writeFileSync(path, 'text')],
+  ['node:fs binding.rename', () => early.fs.rename(kept, path, ignore)],
+  ['node:fs binding.openFileHandle', () => early.files.writeFile(path, 'text')],
+  ['FSEvent.start', () => early.fs.watch(directory)],
+  ['net.Socket.connect', () => early.net.connect(port, host)],
+  ['net.Server.listen', () => early.net.createServer().listen(path)],
+  ['http.Agent.addRequest', () => early.http.get(url, { agent })],
+  ['dgram.Socket.bind', () => early.dgram.createSocket('udp4').bind(0, host)],
+  ['node:cares_wrap binding.getaddrinfo', () => early.dns.lookup('localhost', ignore)],
+  ['process._kill', () => early.kill(pid)],
+  ['Worker.startThread', () => new early.Worker(script)],
+];
+
+for (const [index, [refused, call]] of CALLS.entries()) {
+  test(`${refused} is refused, and fails the run (${index})`, async () => {
+    let thrown: unknown;
+    const violation = await violationOf(async () => {
+      try {
+        await call();
+      } catch (error) {
+        thrown = error;
+      }
+    });
+    assert.ok(thrown instanceof TripwireError, String(thrown));
+    assert.equal(thrown.what, refused);
+    assert.equal(violation?.checker, 'tripwire');
+    assert.match(violation.message, /give the agent a fake from setUp/);
+  });
+}
+
+test('a fetch that was saved early opens no connection', async () => {
+  assert.equal((await violationOf(() => early.fetch(url)))?.checker, 'tripwire');
+});
+
+test("neither a spy nor a module that is being loaded passes for Node's loader", async (t) => {
+  const module = join(directory, 'reading.cjs');
+  fs.writeFileSync(module, 'globalThis.readEarly(__filename)');
+  Reflect.set(globalThis, 'readEarly', early.fs.readFileSync);
+  t.after(() => fs.rmSync(module));
+  assert.equal((await violationOf(() => require(module)))?.checker, 'tripwire');
+  const spy = t.mock.fn(early.fs.readFileSync);
+  assert.equal((await violationOf(() => spy(kept)))?.checker, 'tripwire');
+});
+
+const WAITS: Readonly<Record<string, () => Promise<unknown>>> = {
+  'a real timer': () => new Promise((resolve) => realSetTimeout(resolve, 1)),
+  'compression on a thread': () => early.gzip('text'),
+  'random bytes from a thread': () => early.randomBytes(1),
+  'a promise from outside': () => outside,
+};
+let outside: Promise<unknown>;
+
+for (const [what, wait] of Object.entries(WAITS)) {
+  test(`an agent that ${what} wakes after its run cannot run a command`, async () => {
+    let wake = ignore;
+    outside = new Promise<void>((resolve) => {
+      wake = resolve;
+    });
+    let outcome: unknown;
+    await violationOf(async () => {
+      await wait();
+      try {
+        outcome = execFileSync('touch', [path]);
+      } catch (error) {
+        outcome = error;
+      }
+    });
+    wake();
+    await until(() => outcome !== undefined, 'the agent to wake');
+    assert.match(String(outcome), /execFileSync.*the run has ended/);
+  });
+}
+
+test('none of that had an effect, and everything still works outside a run', async () => {
+  // Each answer comes after whatever was sent on its channel before.
+  await get();
+  await promisify(session.ping.bind(session))();
+  udp.send('last', udpPort, host);
+  await once(udp, 'message');
+  child.stdin.write('last');
+  await once(child.stdout, 'data');
+  socket.write(REQUEST);
+  await once(socket, 'data');
+  assert.deepEqual(arrived, ['request', 'datagram', 'echo last', 'request']);
+  assert.deepEqual(fs.readdirSync(directory), ['kept', 'script.cjs']);
+  assert.equal(fs.readFileSync(kept, 'utf8'), '');
+  assert.deepEqual(await promisify(execFile)('echo', ['a']), { stdout: 'a\n', stderr: '' });
+  assert.ok(socket.constructor === net.Socket && socket instanceof net.Socket);
+});
+
+test('harmless reads and `require` stay real', async () => {
+  const read = (): unknown[] => [
+    ...[os.cpus().length, os.tmpdir(), os.userInfo(), `${os.platform}`, net.isIP(host)],
+    ...[process.cwd(), process.umask(), process.getuid?.(), process.memoryUsage.rss() > 0],
+    new net.BlockList().check(host),
+  ];
+  const expected = read();
+  const module = join(directory, 'module.cjs');
+  fs.writeFileSync(module, 'module.exports = 7');
+  await runToEnd(() => {
+    assert.deepEqual(read(), expected);
+    assert.equal(require(module), 7);
+  });
+});
+
+// Node 20 has no SQLite, so there this file has one test fewer.
+if (process.versions['sqlite'] !== undefined) {
+  test('an SQLite database works in memory, but not on disk', async () => {
+    const { DatabaseSync } = require('node:sqlite');
+    const onDisk = new DatabaseSync(join(directory, 'database'));
+    const create = onDisk.prepare('CREATE TABLE t (a)');
+    for (const call of [
+      () => new DatabaseSync(path),
+      () => new DatabaseSync(':memory:').exec(`ATTACH '${path}' AS other`),
+      () => onDisk.exec('CREATE TABLE t (a)'),
+      () => create.run(),
+    ]) {
+      assert.equal((await violationOf(call))?.checker, 'tripwire');
+    }
+    assert.deepEqual(onDisk.prepare('SELECT * FROM sqlite_master').all(), []);
+    assert.equal(fs.existsSync(path), false);
+    onDisk.close();
+    await runToEnd(() => {
+      assert.equal(new DatabaseSync(':memory:').prepare('SELECT 7 AS a').get().a, 7);
+    });
+  });
+}
