@@ -1,7 +1,6 @@
 /** The files of all hosts in one world, and the calls of `node:fs` that they answer. */
 import type fsPromises from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { dirname } from 'node:path';
 import type { AnyFunction } from '../tripwires.ts';
 import type { SimHost } from '../world/host.ts';
 import { optionsOf } from './arguments.ts';
@@ -11,7 +10,7 @@ import { HostFiles, type Surroundings } from './host-files.ts';
 import { FIRST_FD } from './kernel.ts';
 import { promisesOf } from './promises.ts';
 
-const FUNCTION = /^node:fs(\/promises)?\.([a-z]\w*?)(Sync)?$/;
+const FUNCTION = /^node:fs(\/promises)?\.([a-z]\w*?)(Sync)?(?:\.native)?$/;
 
 interface Mounted {
   readonly files: HostFiles;
@@ -38,16 +37,12 @@ export class SimFiles {
     this.#hosts.get(host)?.files.writeBack();
   }
 
-  /**
-   * The simulated version of a function, by its tripwire's name. There is none for code without a
-   * host, for a real descriptor, or for Node's own use of files, such as to load a module.
-   */
+  /** By a tripwire's name. Code without a host and a real descriptor get no substitute. */
   substitute(what: string, [first]: readonly unknown[]): AnyFunction | undefined {
     const [, promised, name, sync] = FUNCTION.exec(what) ?? [];
     if (name === undefined) return undefined;
     const { host } = this.#surroundings.current();
     if (host === null || (typeof first === 'number' && first < FIRST_FD)) return undefined;
-    if ((sync !== undefined || first instanceof URL) && isCalledByNode()) return undefined;
     const { files, promises } = this.#of(host);
     if (promised !== undefined) return Reflect.get(promises, name);
     if (sync !== undefined) return syncFunction(files, name);
@@ -75,16 +70,4 @@ function streamFunction(files: HostFiles, kind: StreamKind): AnyFunction {
     const isReal = typeof fd === 'number' && fd < FIRST_FD;
     return createStream(files, kind, path, isReal ? { fs: undefined, ...options } : options);
   };
-}
-
-/** Whether the innermost frame outside the simulator is Node's own. */
-function isCalledByNode(): boolean {
-  const { prepareStackTrace, stackTraceLimit } = Error;
-  Error.stackTraceLimit = 12;
-  Error.prepareStackTrace = (_, sites) => sites.map((site) => site.getFileName() ?? '');
-  const places = new Error().stack as unknown as string[];
-  Object.assign(Error, { prepareStackTrace, stackTraceLimit });
-  const simulator = `${dirname(dirname(places[0] as string))}/`;
-  const caller = places.find((place) => !place.startsWith(simulator));
-  return caller?.startsWith('node:') === true;
 }
