@@ -7,7 +7,9 @@ const NODE_FRAME = /[( ]node:/;
 const FS_FRAME = /[( ]node:(?:fs:|internal\/fs\/)/;
 /** These read source files: to load a module, to map a stack, or to quote a failed assertion. */
 const LOADER_FRAME =
-  /[( ]node:(?:assert:|internal\/(?:modules|source_map|assert|errors|test_runner\/snapshot)\b)/;
+  /[( ]node:(?:assert:|internal\/(?:modules|source_map|assert|test_runner\/snapshot)\b)/;
+/** A test runner's `Error.prepareStackTrace` reads source maps whenever an error's stack is used. */
+const FORMATTER_FRAME = /prepareStackTrace\w* \(node:internal\/errors:/;
 
 let isFormatting = false;
 
@@ -45,6 +47,7 @@ export function isCalledByNode(): boolean {
  */
 export function isCalledByLoader(): boolean {
   const lines = frames(false);
+  if (lines.some((line) => FORMATTER_FRAME.test(line))) return true;
   const callee = lines[lines.findIndex((line) => LOADER_FRAME.test(line)) - 1] ?? '';
   return FS_FRAME.test(callee) || OWN_FRAME.test(callee);
 }

@@ -220,6 +220,17 @@ test('harmless reads and `require` stay real', async () => {
   });
 });
 
+test("a test runner may read source maps for an error's stack", async (t) => {
+  const { prepareStackTrace } = Error;
+  t.after(() => Object.assign(Error, { prepareStackTrace }));
+  await runToEnd(() => {
+    Error.prepareStackTrace = () => fs.readFileSync(script, 'utf8');
+    const { stack } = new Error();
+    Error.prepareStackTrace = prepareStackTrace;
+    assert.match(stack ?? '', /writeFileSync/);
+  });
+});
+
 // Node 20 has no SQLite, so there this file has one test fewer.
 if (process.versions['sqlite'] !== undefined) {
   test('an SQLite database works in memory, but not on disk', async () => {
