@@ -5,6 +5,7 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { inspect } from 'node:util';
+import { SimFiles } from '../files/files.ts';
 import {
   type AnyFunction,
   areTripwiresActive,
@@ -39,6 +40,7 @@ let hasLeftovers = false;
 export class SimEventLoop implements Disposable {
   readonly observer: SimProcess;
   readonly timers: SimTimers;
+  readonly files: SimFiles;
   readonly #world: World;
   readonly #jobs: JobQueue;
   readonly #processes = new Map<SimHost, SimProcess>();
@@ -54,6 +56,7 @@ export class SimEventLoop implements Disposable {
     this.observer = observerProcess(world);
     const current = (): SimProcess => this.#current();
     this.timers = new SimTimers(current, (callback) => this.#call(callback));
+    this.files = new SimFiles({ current, failRun: (error) => this.fail('tripwire', error) });
     const bytes = new SeededBytes(current, this.timers, simulatedCaller);
     const substitutes: Readonly<Record<string, AnyFunction>> = {
       ...clockSubstitutes(current),
@@ -76,7 +79,8 @@ export class SimEventLoop implements Disposable {
       outside.stop,
       intercept({
         isSimulated,
-        substitute: (what, args) => substitutes[what] ?? outputSubstitute(what, args),
+        substitute: (what, args) =>
+          substitutes[what] ?? outputSubstitute(what, args) ?? this.files.substitute(what, args),
         tripped: (error) => this.fail('tripwire', error),
       }),
       allowOutput(process.stdout),
