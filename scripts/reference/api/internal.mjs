@@ -16,7 +16,10 @@ export const INTERNAL = [
     reason: 'Use `random`, `sometimes` and `buggify`. A `SimulationResult` has their outcome.',
   },
   {
-    names: ['SimHost.actorHost', 'SimEvent.owner', 'HostClock.ended'],
+    names: [
+      ...['SimHost.actorHost', 'SimEvent.owner'],
+      ...['HostClock.ended', 'HostClock.onResume', 'HostClock.resumed'],
+    ],
     reason: "They connect the simulator's scheduler to its hosts. Use `spawn` and `setTimer`.",
   },
   {
