@@ -37,13 +37,22 @@ export class Site {
   }
 }
 
+/** The source of a migration lists its VM for a moment after the destination has taken over. */
 function running(node: DwcpNode): string[] {
-  // The source of a migration lists its VM for a moment after the destination has taken over.
-  const isOwned = (name: string) => node.owners().some(({ vm, owner }) => vm === name && owner === node.id);
-  return node.guests().filter(({ name, state, migrationId }) => state === 'running' && (migrationId === null || isOwned(name))).map(({ name }) => name);
+  const owned = new Set(
+    node
+      .owners()
+      .filter(({ owner }) => owner === node.id)
+      .map(({ vm }) => vm),
+  );
+  return node
+    .guests()
+    .filter(({ name, state }) => state === 'running' && owned.has(name))
+    .map(({ name }) => name);
 }
 
-const anyOf = <T>(items: readonly T[]): T | undefined => items[Math.floor(Math.random() * items.length)];
+const anyOf = <T>(items: readonly T[]): T | undefined =>
+  items[Math.floor(Math.random() * items.length)];
 
 export const scenario: ClusterScenario<Site> = {
   hosts: 3,
@@ -57,12 +66,17 @@ export const scenario: ClusterScenario<Site> = {
       const [node, to] = [anyOf(cluster.nodes()), anyOf(cluster.nodes())];
       const vm = node && anyOf(running(node));
       if (vm && to && Math.random() < 0.5) node.migrate(vm, { to: to.id }).done.catch(ignore);
-      else if (step < 30) node?.adopt(memoryGuest({ name: `vm${step}`, memoryBytes: 2 ** 22 })).catch(ignore);
+      else if (step < 30)
+        node?.adopt(memoryGuest({ name: `vm${step}`, memoryBytes: 2 ** 22 })).catch(ignore);
       await sleep(step < 30 ? 200 : 5000);
     }
   },
   invariant(nodes, site) {
-    assert.equal(new Set(site.addresses.values()).size, site.addresses.size, 'two VMs have one address');
+    assert.equal(
+      new Set(site.addresses.values()).size,
+      site.addresses.size,
+      'two VMs have one address',
+    );
     for (const node of nodes) {
       for (const vm of running(node)) assert(site.routesOf(node.id).has(vm), `${vm} has no route`);
     }
@@ -72,7 +86,10 @@ export const scenario: ClusterScenario<Site> = {
     const vms = (await assignments(nodes[0] as DwcpNode).list()).map(({ value }) => value);
     assert.equal(new Set(vms).size, vms.length, 'a VM has two addresses');
     for (const node of nodes) {
-      const left = [...site.routesOf(node.id)].filter((vm) => !node.guests().some(({ name }) => name === vm));
+      const left = [...site.routesOf(node.id)].filter(
+        (vm) =>
+          !node.owners().some((it) => it.vm === vm && [it.owner, it.movingTo].includes(node.id)),
+      );
       assert.deepEqual(left, [], `${node.id} routes VMs that it does not have`);
     }
     return true;

@@ -40,7 +40,7 @@ export class EmbedderServices {
     return {
       actor: this.#actors.start(parts),
       eachVm: this.#eachVm.start(parts),
-      ...this.#documents.start(parts),
+      ...this.#documents.start(parts, this.#actors.succession),
       streams: this.#streams.start(parts),
     };
   }

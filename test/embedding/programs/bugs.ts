@@ -24,7 +24,7 @@ export const BUGS: readonly Bug[] = [
   {
     name: 'routes of VMs that left while no agent ran are kept',
     file: AGENT,
-    edits: [['!here.includes(vm)', 'false']],
+    edits: [['!mayBeHere(node, vm)', 'false']],
     symptom: /routes VMs that it does not have/,
   },
   {
@@ -91,7 +91,10 @@ export const BUGS: readonly Bug[] = [
     name: 'an image is sent only once',
     file: IMAGES,
     edits: [
-      ['names.includes(name)', 'names.includes(name) || (node.sent ??= new Set()).has(peer + name)'],
+      [
+        'names.includes(name)',
+        'names.includes(name) || (node.sent ??= new Set()).has(peer + name)',
+      ],
       ['const stream = await', 'node.sent.add(peer + name); const stream = await'],
     ],
     symptom: /ENOENT/,

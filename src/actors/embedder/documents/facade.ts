@@ -4,6 +4,7 @@ import { assert } from '../../../util/assert.ts';
 import type { Protocol, ProtocolParts } from '../../protocols.ts';
 import { Elections } from '../elections/facade.ts';
 import type { EmbedderParts } from '../parts.ts';
+import type { Succession } from '../succession.ts';
 import { changesOf } from './changes.ts';
 import { Collection, type CollectionParts } from './collection.ts';
 import { DocumentProposer } from './proposer.ts';
@@ -25,10 +26,10 @@ export class EmbedderDocuments {
   #parts: ProtocolParts | null = null;
   #elections: Elections | null = null;
 
-  start(embedder: EmbedderParts): Pick<DwcpNode, 'documents' | 'elect'> {
+  start(embedder: EmbedderParts, succession: Succession): Pick<DwcpNode, 'documents' | 'elect'> {
     assert(this.#spawned !== null && this.#parts !== null, 'a running node has its protocols');
     const { calls, onException } = embedder;
-    const elections = new Elections(this.#parts, embedder);
+    const elections = new Elections(this.#parts, embedder, succession);
     this.#elections = elections;
     const parts = { ...this.#spawned, calls, onException };
     return {

@@ -10,6 +10,7 @@ import type { LeaseRecord } from '../../../protocols/ownership/collections/types
 import type { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import { handlerFailed } from '../guarded.ts';
+import { guardedController } from '../guarded-signal.ts';
 import type { EmbedderParts } from '../parts.ts';
 import type { LeaseProposer } from './proposer.ts';
 import { isCausedByEnd, termEnded, termOf } from './term.ts';
@@ -132,7 +133,11 @@ export class Candidate {
 
   #begin(token: number): void {
     const { applied, clock } = this.#parts;
-    const controller = new AbortController();
+    const controller = guardedController((thrown) =>
+      this.#parts.onException(
+        handlerFailed(`an abort listener of the term of "${this.#options.name}"`, thrown),
+      ),
+    );
     const look = (): void => this.#lookIfDue();
     this.#term = { controller, watch: clock.onResume?.(look) };
     const cluster = applied.machine.upgrade.identity ?? '';

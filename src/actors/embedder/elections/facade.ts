@@ -10,6 +10,7 @@ import type { ProtocolParts } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import { collectionName } from '../documents/arguments.ts';
 import type { EmbedderParts } from '../parts.ts';
+import type { IsSuperseded, Succession } from '../succession.ts';
 import { Candidate, type CandidateParts } from './candidate.ts';
 import { noLeasesUnderPbft } from './obstacles.ts';
 import { LeaseProposer } from './proposer.ts';
@@ -31,10 +32,13 @@ export class Elections {
   readonly #candidates = new Map<string, readonly Candidate[]>();
   /** Each resolves the promise of a call. */
   readonly #open = new Set<() => void>();
+  readonly #succession: Succession;
+  readonly #isSuperseded = new WeakMap<Candidate, IsSuperseded>();
   #isLookDue = false;
   #isStopped = false;
 
-  constructor(parts: ProtocolParts, { onException }: EmbedderParts) {
+  constructor(parts: ProtocolParts, { onException }: EmbedderParts, succession: Succession) {
+    this.#succession = succession;
     const { self, applied, clock } = parts;
     this.#parts = { self, applied, clock, onException, proposer: new LeaseProposer(parts) };
     applied.entryListeners.push(() => this.#logChanged());
@@ -46,6 +50,7 @@ export class Elections {
     const { ttlMs, signal } = acceptOptions(options);
     accept(callable, `the callback of the election "${name}"`, callback);
     if (this.#isStopped || signal?.aborted) return Promise.resolve();
+    for (const each of this.#named(name)) if (this.#isSuperseded.get(each)?.()) each.withdraw();
     this.#checkRoom(name);
     return new Promise((resolve) => {
       const withdraw = (): void => candidate.withdraw();
@@ -60,6 +65,7 @@ export class Elections {
         finish();
       };
       const candidate = new Candidate(this.#parts, { name, ttlMs, callback, onEnd });
+      this.#isSuperseded.set(candidate, this.#succession.markNamed());
       this.#open.add(finish);
       signal?.addEventListener('abort', withdraw, { once: true });
       this.#keep(name, [...this.#named(name), candidate]);
