@@ -3,7 +3,7 @@
 /** The handlers of {@link DwcpNode.eachVm}. Both are optional. */
 export interface EachVmOptions {
   /**
-   * Runs before a VM may run on this host, and never while a migration has paused it. If it throws
+   * Runs before a VM may run on this host; for a migration, before the copy begins. If it throws
    * or rejects, this host refuses the VM with that message. A dry run does not call it.
    */
   readonly prepare?: ((context: PrepareContext) => unknown) | undefined;

@@ -5,7 +5,7 @@ import { DwcpError } from '../../util/errors.ts';
 const HINT = 'Choose another host, or remove the cause on that one.';
 const WHY_LENGTH_MAX = 1_000;
 
-/** It has the code of a failed admission check, after which a drain of any release tries another host. */
+/** It has the code of a failed admission check, after which a drain tries another host. */
 export function refusedByProgram(
   vm: string,
   host: string,

@@ -218,7 +218,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a former owner refuses the messages of a host that lags, and the new one gets each once',
+    name: 'a message waits for an unreachable owner, and follows the VM',
     actors: () => [probe],
     run: async (cluster) => {
       const node = await startVm(cluster);
@@ -235,6 +235,27 @@ const cases: readonly EmbedderCase[] = [
       cluster.heal();
       await untilEqual(() => notesOf(node, 'host-1'), ['1', '2'], 'the new owner has both');
       assert.deepEqual(await notesOf(node), []);
+    },
+  },
+  {
+    name: "messages in a former owner's mailbox go to the new owner, once each",
+    actors: (host) => [
+      {
+        ...probe,
+        initialState: async (context) => {
+          if (host === 'host-0') await sleep(20_000);
+          return probe.initialState(context);
+        },
+      },
+    ],
+    run: async (cluster) => {
+      const node = await startVm(cluster);
+      const owner = cluster.node('host-2').actor(probe, { ownerOf: 'vm' });
+      for (const text of ['1', '2']) owner.tell({ verb: 'note', text });
+      const echo = owner.ask({ verb: 'echo' });
+      await node.migrate('vm', { to: 'host-1' }).done;
+      assert.equal((await echo).host, 'host-1');
+      assert.deepEqual([await notesOf(node), await notesOf(node, 'host-1')], [[], ['1', '2']]);
     },
   },
 ];
