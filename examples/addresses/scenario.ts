@@ -23,6 +23,7 @@ export class Site {
     return {
       routed: () => [...this.routesOf(host)],
       route: async (vm, address) => {
+        assert.equal(this.addresses.get(vm) ?? address, address, `${vm} changed its address`);
         this.addresses.set(vm, address);
         this.routesOf(host).add(vm);
       },
@@ -36,8 +37,12 @@ export class Site {
   }
 }
 
-const running = (node: DwcpNode): string[] =>
-  node.guests().flatMap(({ name, state }) => (state === 'running' ? [name] : []));
+function running(node: DwcpNode): string[] {
+  // The source of a migration lists its VM for a moment after the destination has taken over.
+  const isOwned = (name: string) => node.owners().some(({ vm, owner }) => vm === name && owner === node.id);
+  return node.guests().filter(({ name, state, migrationId }) => state === 'running' && (migrationId === null || isOwned(name))).map(({ name }) => name);
+}
+
 const anyOf = <T>(items: readonly T[]): T | undefined => items[Math.floor(Math.random() * items.length)];
 
 export const scenario: ClusterScenario<Site> = {
