@@ -1,6 +1,7 @@
 /** What a crash does to a host's files. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setInterval } from 'node:timers/promises';
 import { type AgentContext, simulateCluster } from '../../../../sim/index.ts';
 import { type Agent, planOf } from '../agents.ts';
 
@@ -44,14 +45,13 @@ async function sync(files: Files, path: string): Promise<void> {
 
 /** Replaces a file forever, and fails if it finds that file torn. */
 function replacer(flush: boolean): Agent {
-  return async (_, { files, sleep }) => {
+  return async (_, { files }) => {
     const found = await files.readFile('/tmp/state').catch(() => null);
     assert.ok(found?.equals(Buffer.alloc(3 * PAGE, found[0] || 1)) ?? true, 'the file is torn');
-    for (;;) {
+    for await (const _ of setInterval(13)) {
       const state = Buffer.alloc(3 * PAGE, 1 + 200 * Math.random());
       await files.writeFile('/tmp/draft', state, { flush });
       await files.rename('/tmp/draft', '/tmp/state');
-      await sleep(20 * Math.random());
     }
   };
 }
