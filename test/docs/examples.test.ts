@@ -21,6 +21,8 @@ import { fileURLToPath } from 'node:url';
 const checkout = fileURLToPath(new URL('../../../', import.meta.url));
 const PAGES = join(checkout, 'docs/programming');
 const FREE_NAMES = fileURLToPath(new URL('./free-names.js', import.meta.url));
+/** The reader's own files and packages, which the free names stand in for. */
+const NOT_INSTALLED = / from '(?:\.\.?\/[^']+|@bufbuild\/protobuf)'/g;
 const PLANTED = [
   "```ts\nconst { id } = node;\nnode.migrate(id, { too: 'b' });\n```",
   "```ts\nimport { startAgents } from 'dwcp';\n```",
@@ -78,7 +80,7 @@ function examplesOf(page: string, text: string): readonly Example[] {
     file: `${page.replaceAll('/', '-')}.${at}.m${language[0]}s`,
     code:
       text.slice(0, index).replace(/[^\n]/g, '') +
-      code.replace(/ from '\.\.?\/[^']+'/g, ` from ${JSON.stringify(FREE_NAMES)}`),
+      code.replace(NOT_INSTALLED, ` from ${JSON.stringify(FREE_NAMES)}`),
   }));
 }
 
@@ -106,7 +108,7 @@ function freeNamesAsGlobals(): string {
     [...text.matchAll(start)].flatMap(([, names = '']) => names.match(/\w+/g) ?? []);
   const module = `import(${JSON.stringify(FREE_NAMES)})`;
   const values = namesAfter(/^export (?:declare \w+ )?(\{.*\}|\w+(?=[:(<]))/gm);
-  const types = namesAfter(/^export (?:type|interface) (\{.*\}|\w+)/gm);
+  const types = namesAfter(/^export (?:type|interface) (\{.*\}|\w+\b(?!<))/gm);
   return [
     ...values.map((name) => `declare const ${name}: typeof ${module}.${name};`),
     ...types.map((name) => `type ${name} = ${module}.${name};`),

@@ -65,7 +65,7 @@ export class ProgramRun {
     });
   }
 
-  #watch(owner: object, name: string): void {
+  #watch<T extends object>(owner: T, name: keyof T & string): void {
     const method = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
     Reflect.set(owner, name, (...args: unknown[]): unknown => {
       this.#registration ??= name;
