@@ -54,6 +54,20 @@ function running(node: DwcpNode): string[] {
 const anyOf = <T>(items: readonly T[]): T | undefined =>
   items[Math.floor(Math.random() * items.length)];
 
+const start = (node: DwcpNode, name: string) =>
+  node.adopt(memoryGuest({ name, memoryBytes: 2 ** 22 }));
+
+/** Under faults, any call may fail. */
+async function succeeds(call: Promise<unknown>): Promise<boolean> {
+  try {
+    await call;
+    return true;
+  } catch (error) {
+    if (error instanceof DwcpError) return false;
+    throw error;
+  }
+}
+
 export const scenario: ClusterScenario<Site> = {
   hosts: 3,
   setUp: () => new Site(),
@@ -61,14 +75,19 @@ export const scenario: ClusterScenario<Site> = {
   agent: (node, { fakes }) => routeVms(node, fakes.networkOf(node.id)),
   // Starts VMs and migrates them, all through the faults.
   async operator(cluster) {
-    const ignore = (error: unknown) => assert(error instanceof DwcpError, error as Error);
     for (let step = 0; !cluster.signal.aborted; step += 1) {
       const [node, to] = [anyOf(cluster.nodes()), anyOf(cluster.nodes())];
       const vm = node && anyOf(running(node));
-      if (vm && to && Math.random() < 0.5) node.migrate(vm, { to: to.id }).done.catch(ignore);
-      else if (step < 30)
-        node?.adopt(memoryGuest({ name: `vm${step}`, memoryBytes: 2 ** 22 })).catch(ignore);
+      if (vm && to && Math.random() < 0.5) void succeeds(node.migrate(vm, { to: to.id }).done);
+      else if (node && step < 30) void succeeds(start(node, `vm${step}`));
       await sleep(step < 30 ? 200 : 5000);
+    }
+    // An allocator that refused every VM would break no other rule.
+    for (let attempt = 0; ; attempt += 1) {
+      const node = anyOf(cluster.nodes());
+      if (node && (await succeeds(start(node, `last${attempt}`)))) return;
+      assert(attempt < 20, 'no VM gets an address after the faults');
+      await sleep(1000);
     }
   },
   invariant(nodes, site) {

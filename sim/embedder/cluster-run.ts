@@ -25,11 +25,11 @@ import type { SimHost } from '../world/host.ts';
 import type { Timing } from '../world/scenario.ts';
 import type { World } from '../world/world.ts';
 import { Coverage } from './coverage.ts';
+import { ClusterGuests } from './guests.ts';
 import { Machines } from './machines.ts';
 import { Observer } from './observer.ts';
-import { isCausedByStop, refuseUnstarted } from './outcomes.ts';
-import { ClusterGuests } from './guests.ts';
 import type { ClusterScenario } from './options.ts';
+import { isCausedByStop, refuseUnstarted } from './outcomes.ts';
 import { Requests } from './requests.ts';
 import { Settling } from './settling.ts';
 import { SimStateStore } from './state-store.ts';
@@ -128,7 +128,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     });
     options.onRun?.(this);
     // Last, because it changes global state that only its disposal restores.
-    this.loop = new SimEventLoop(world, (error) => this.#endsWithProcess(error));
+    this.loop = new SimEventLoop(world, (error, { name }) => this.#endsWithProcess(error, name));
   }
 
   /** Null while the host is down or starting, and after its node was stopped. */
@@ -143,7 +143,8 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
 
   #assemble(host: SimHost): readonly Protocol[] {
     const given = this.#options.actors;
-    const actors = (typeof given === 'function' ? given(host.name, this.#observer.fakes) : given) ?? [];
+    const actors =
+      (typeof given === 'function' ? given(host.name, this.#observer.fakes) : given) ?? [];
     const assembly = new NodeAssembly(
       { id: host.name, peers: this.agents.peersOf(host), dataDir: `/data/${host.name}`, actors },
       {
@@ -234,8 +235,10 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
   }
 
   /** A process that is told to stop may end at the first call that fails for that reason. */
-  #endsWithProcess(error: unknown): boolean {
-    return this.machines.down('stopping').length > 0 && isCausedByStop(error);
+  #endsWithProcess(error: unknown, host: string): boolean {
+    return (
+      this.machines.down('stopping').some(({ name }) => name === host) && isCausedByStop(error)
+    );
   }
 
   /** Acts as the service manager of an agent whose node has halted or could not start. */

@@ -12,7 +12,7 @@ export class Coverage {
     if (faults.flatMap(hostsOf).some((index) => index >= hosts)) {
       this.warn(`the plan names a host that these ${hosts} do not include, so it hit another one`);
     }
-    if (faults.length > 0 && faults.every(({ atUs }) => atUs > chaosUs)) {
+    if (faults.length > 0 && faults.every(({ atUs }) => atUs >= chaosUs)) {
       this.warn('no fault happened, because all of them begin after timing.chaosUs');
     }
   }

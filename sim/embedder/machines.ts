@@ -12,7 +12,7 @@ const STOP_LOOK_US = 50_000;
 const RESTART_US = 1_000_000;
 const REBOOT_US = 15_000_000;
 
-type Cause = 'lost' | 'killed' | 'rebooting' | 'stopping' | 'stopped';
+type Cause = 'lost' | 'killed' | 'crashed' | 'rebooting' | 'stopping' | 'stopped';
 
 interface Outage {
   readonly host: SimHost;
@@ -30,6 +30,11 @@ export class Machines {
     this.#agents = agents;
     this.#shutDown = shutDown;
     const { world } = agents;
+    world.faultHandlers.set('crash', (fault) => {
+      if (fault.kind !== 'crash' || !world.hostAt(fault.host).up) return false;
+      world.hostAt(fault.host).crash();
+      return this.#begin(world.hostAt(fault.host), 'crashed').end;
+    });
     world.faultHandlers.set('stop', (fault) => {
       if (fault.kind !== 'stop' || !world.hostAt(fault.host).up) return false;
       const { end } = this.#begin(world.hostAt(fault.host), 'stopped');
@@ -44,8 +49,8 @@ export class Machines {
 
   /** Starts the agent of a host that has come up, unless something still keeps it down. */
   boot(host: SimHost): void {
-    if (this.#isKeptDown(host)) host.crash();
-    else this.#agents.boot(host);
+    if (!this.#isKeptDown(host)) this.#agents.boot(host);
+    else if (host.up) host.crash();
   }
 
   /** The hosts that are down for one of these causes. */

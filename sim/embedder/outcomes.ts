@@ -18,13 +18,11 @@ export function isAbort(error: unknown): boolean {
 }
 
 /** True for the errors that a node's stop causes, also inside an error that wraps them. */
-export function isCausedByStop(thrown: unknown): boolean {
-  let error = thrown;
-  for (let depth = 0; error instanceof Error && depth < CAUSES_MAX; depth += 1) {
-    if (isAbort(error) || (error instanceof DwcpError && error.code === 'ERR_DWCP_CLOSED')) {
-      return true;
-    }
-    error = error.cause;
-  }
-  return false;
+export function isCausedByStop(error: unknown, depth: number = 0): boolean {
+  if (!(error instanceof Error) || depth === CAUSES_MAX) return false;
+  if (error instanceof DwcpError && error.code === 'ERR_DWCP_CLOSED') return true;
+  // rxjs throws an `EmptyError` at whoever waits for a value of an observable that completes.
+  if (isAbort(error) || error.name === 'EmptyError') return true;
+  const inner: readonly unknown[] = error instanceof AggregateError ? error.errors : [error.cause];
+  return inner.some((each) => isCausedByStop(each, depth + 1));
 }

@@ -71,8 +71,15 @@ export class Settling {
       this.#parts.observer.faultsEnded(),
     );
     this.#awaitOperator(limitUs);
+    // An agent that ignores its signal takes seconds to stop, which is part of the fault.
+    const haveStopped = (): boolean => this.#parts.machines.down('stopping').length === 0;
+    if (!haveStopped()) this.#await(WAIT_MAX_US, haveStopped);
     this.#rest.faultsEnded();
-    const isSettled = this.#settlesWithoutLostHosts() || this.#awaitGoal(limitUs);
+    const beganUs = this.#world.nowUs;
+    // Retries have backed off for as long as the run waited without a lost host.
+    const isSettled =
+      this.#settlesWithoutLostHosts() ||
+      this.#awaitGoal(limitUs + (this.#world.nowUs - beganUs) * 2);
     if (isSettled && this.#parts.settled === undefined) this.#letAgentsFinish();
     if (this.#world.violation !== null) return null;
     this.#warnOfUntested();
@@ -99,7 +106,7 @@ export class Settling {
   /** If the goal may need a lost host, tries without it first, and otherwise brings it back. */
   #settlesWithoutLostHosts(): boolean {
     if (!this.#mayNeedLostHost()) return false;
-    if (this.#awaitGoal(this.#timing.progressUs)) return true;
+    if (this.#rest.hasQuorum() && this.#awaitGoal(this.#timing.progressUs)) return true;
     this.#bringBackLostHosts();
     return false;
   }
@@ -110,8 +117,13 @@ export class Settling {
   }
 
   #bringBackLostHosts(): void {
-    const { machines } = this.#parts;
+    const { machines, coverage, settled } = this.#parts;
     this.#world.sometimes('a lost host had to be brought back');
+    if (settled !== undefined) {
+      coverage.warn(
+        'the others did not settle without a lost host, so it was brought back; survivesHostLoss makes that a failure',
+      );
+    }
     this.#world.schedule(this.#world.nowUs, 'heal', 'host-loss', null, () => machines.end('lost'));
   }
 
@@ -201,13 +213,16 @@ export class Settling {
   }
 
   #warnOfUntested(): void {
-    const { coverage, observer } = this.#parts;
-    // A plain `setTimeout` that has not fired is most often the time limit of some call.
-    if (this.#slowTimers().some(({ repeats, isAwaited }) => repeats || isAwaited === true)) {
+    const { coverage, observer, settled, nodes } = this.#parts;
+    // When `settled` ends a run, a plain `setTimeout` is most often the time limit of an open call.
+    const isJob = ({ repeats, isAwaited }: PendingTimer): boolean =>
+      repeats || isAwaited === true || settled === undefined;
+    if (this.#slowTimers().some(isJob)) {
       coverage.warn(
-        "an agent's interval or sleep was longer than the whole run, so the code after it did not run: raise timing.chaosUs",
+        "an agent's timer never fired, so the code after it did not run: raise timing.chaosUs",
       );
     }
+    if (settled !== undefined && nodes().length === 0) coverage.warn('settled got no node');
     if (this.#settings.invariant !== undefined && !observer.hasInvariantHeld) {
       coverage.warn('the invariant never got an answer');
     }
@@ -218,9 +233,12 @@ export class Settling {
     return loop.timers.pending().filter(({ process }) => process !== loop.observer);
   }
 
-  /** The timers that are longer than the agents have run, so that none like them has fired. */
+  /** The timers of which none of the same kind has fired. */
   #slowTimers(): readonly PendingTimer[] {
     const ranUs = this.#world.nowUs - this.#timing.setUpUs;
-    return this.#timers().filter(({ delayUs }) => delayUs > ranUs);
+    const { tickedUs } = this.#parts.loop().timers;
+    return this.#timers().filter(({ repeats, delayUs }) =>
+      repeats ? !tickedUs.has(delayUs) : delayUs > ranUs,
+    );
   }
 }

@@ -42,7 +42,7 @@ export class SimEventLoop implements Disposable {
   readonly timers: SimTimers;
   readonly files: SimFiles;
   readonly #world: World;
-  readonly #isExpected: (error: unknown) => boolean;
+  readonly #isExpected: (error: unknown, process: SimProcess) => boolean;
   readonly #jobs: JobQueue;
   readonly #processes = new Map<SimHost, SimProcess>();
   readonly #undo: readonly (() => void)[];
@@ -52,7 +52,7 @@ export class SimEventLoop implements Disposable {
   readonly #everStarted: SimProcess[] = [];
 
   /** An error that nothing caught fails the run, unless `isExpected` returns true for it. */
-  constructor(world: World, isExpected: (error: unknown) => boolean) {
+  constructor(world: World, isExpected: (error: unknown, process: SimProcess) => boolean) {
     this.#world = world;
     this.#isExpected = isExpected;
     this.#jobs = new JobQueue(() => this.#violate('endless-loop', ENDLESS_JOBS));
@@ -157,7 +157,7 @@ export class SimEventLoop implements Disposable {
   }
 
   #escaped(checker: string, error: unknown): void {
-    if (!this.#isExpected(error)) this.fail(checker, error);
+    if (!this.#isExpected(error, this.#current())) this.fail(checker, error);
   }
 
   /** Wraps `nextTick` or `queueMicrotask`, so that an exception fails the run and not the process. */

@@ -35,6 +35,8 @@ export class SimTimers {
   /** The timers that were converted to a number, by which they can be cleared too. */
   readonly numbered: SimTimeout[] = [];
   readonly armed: Set<SimTimeout> = new Set();
+  /** The periods of the intervals that have ticked, on any host. */
+  readonly tickedUs: Set<number> = new Set();
   readonly #current: () => SimProcess;
   readonly #call: (callback: () => void) => void;
 
@@ -64,7 +66,7 @@ export class SimTimers {
   }
 
   /** As `setTimeout` and `setImmediate` of `node:timers/promises`. */
-  wait<T>(schedule: Schedule, value: T, { signal }: WaitOptions = {}): Promise<T> {
+  wait<T>(schedule: Schedule, value: T, { signal, ref }: WaitOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       if (signal?.aborted) return reject(abortError(signal));
       const abort = (): void => {
@@ -75,6 +77,7 @@ export class SimTimers {
         signal?.removeEventListener('abort', abort);
         resolve(value);
       });
+      if (ref === false) timeout.unref();
       signal?.addEventListener('abort', abort, { once: true });
     });
   }
@@ -101,6 +104,7 @@ export class SimTimers {
 
 export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
+  readonly ref?: boolean | undefined;
 }
 
 function abortError(signal: AbortSignal | undefined): Error {
@@ -134,8 +138,11 @@ class SimTimeout {
     this.#timers.armed.add(this);
     this.#dueUs = clock.nowUs() + this.#schedule.delayUs;
     this.#pending = clock.setTimer(this.#dueUs, () => {
-      if (this.#schedule.repeats) this.refresh();
-      else this.#timers.armed.delete(this);
+      this.#timers.armed.delete(this);
+      if (this.#schedule.repeats) {
+        this.#timers.tickedUs.add(this.#schedule.delayUs);
+        this.refresh();
+      }
       this.#fire();
     });
     return this;

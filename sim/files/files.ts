@@ -32,11 +32,6 @@ export class SimFiles {
     return this.#of(host).promises;
   }
 
-  /** Makes a host's files durable. Call it before a restart that is not meant as a power loss. */
-  writeBack(host: SimHost): void {
-    this.#hosts.get(host)?.files.writeBack();
-  }
-
   /** By a tripwire's name. Code without a host and a real descriptor get no substitute. */
   substitute(what: string, [first]: readonly unknown[]): AnyFunction | undefined {
     const [, promised, name, sync] = FUNCTION.exec(what) ?? [];

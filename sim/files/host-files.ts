@@ -36,11 +36,6 @@ export class HostFiles {
     }
   }
 
-  /** Makes all files durable. Call it before a restart that is not meant as a power loss. */
-  writeBack(): void {
-    this.#kernel.volume.writeBack();
-  }
-
   /** Calls a function of `node:fs`. It cannot wait, so it takes no time and ignores a stall. */
   callSync(name: string, ...args: unknown[]): unknown {
     return this.#reporting(() => {

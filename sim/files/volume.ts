@@ -86,8 +86,7 @@ export class Volume {
     this.tree.commit();
   }
 
-  /** Makes everything durable, as an orderly shutdown does. */
-  writeBack(): void {
+  #writeBackAll(): void {
     for (const inode of this.#inodes()) store(inode);
     this.tree.commit();
   }
@@ -131,7 +130,7 @@ export class Volume {
     const fits = (): boolean => (this.#usedPages + pages) * PAGE_BYTES <= DISK_BYTES;
     if (!fits()) {
       // Removed data takes up memory for as long as a crash could bring it back.
-      this.writeBack();
+      this.#writeBackAll();
       this.#usedPages = this.#countPages();
     }
     if (!fits()) throw new Errno('ENOSPC');

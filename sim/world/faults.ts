@@ -83,7 +83,6 @@ export class Faults {
     const { network } = this.#world;
     switch (fault.kind) {
       case 'crash':
-        return this.#crash(this.#world.hostAt(fault.host));
       case 'stop':
         if (this.#world.faultHandlers.has(fault.kind)) return this.#ofScenario(fault);
         return this.#crash(this.#world.hostAt(fault.host));

@@ -8,13 +8,16 @@ import type { Recovery } from '../node/recovery.ts';
 import { NodeView } from '../view/view.ts';
 
 const LOOK_EVERY_US = 1_000;
-/** A VM may end before the first look, and is then never seen. */
+/** The wait needs a bound, because a recovered VM that ends at once is never listed. */
 const LOOKS_MAX = 200;
 
 export function recoveredView({ silent, guests, incoming, arrivals, fences }: Recovery): NodeView {
   const view = new NodeView();
   for (const { reference } of silent) view.silent.set(reference.name, reference.pid);
-  const migrations = [...incoming.map(({ record }) => record.terms), ...[...arrivals, ...fences].map(({ record }) => record)];
+  const migrations = [
+    ...incoming.map(({ record }) => record.terms),
+    ...[...arrivals, ...fences].map(({ record }) => record),
+  ];
   view.isRecoveryListed = () =>
     guests.every(({ guest }) => view.guests.has(guest.reference.name)) &&
     migrations.every(({ migrationId }) => view.migrations.has(askedId(migrationId)));
@@ -22,7 +25,12 @@ export function recoveredView({ silent, guests, incoming, arrivals, fences }: Re
 }
 
 /** Calls `done` once the view lists what was recovered, and inside this call if it does already. */
-export function whenListed(view: NodeView, clock: Clock, done: () => void, looks: number = 0): void {
+export function whenListed(
+  view: NodeView,
+  clock: Clock,
+  done: () => void,
+  looks: number = 0,
+): void {
   if (view.isRecoveryListed() || looks === LOOKS_MAX) return done();
   clock.setTimer(clock.nowUs() + LOOK_EVERY_US, () => whenListed(view, clock, done, looks + 1));
 }

@@ -2,21 +2,13 @@
 import type { CampaignSummary } from '../../../sim/campaign/campaign.ts';
 
 export function describeCoverage(summary: CampaignSummary): readonly string[] {
-  const { scenario, seeds, faults, errors, sometimes, warnings } = summary;
+  const { scenario, seeds, faults, errors, warnings } = summary;
   const lines = [`faults: ${listed(faults, (kind) => !kind.startsWith('buggify/'))}`];
   if (scenario !== 'simulateCluster') return lines;
-  const broughtBack = sometimes['a lost host had to be brought back'] ?? 0;
-  const notes = {
-    ...warnings,
-    'the others did not settle without a lost host, so it was brought back; survivesHostLoss makes that a failure':
-      broughtBack,
-  };
   return [
     ...lines,
     `errors that the agents got: ${listed(errors)}`,
-    ...Object.entries(notes).flatMap(([note, count]) =>
-      count === 0 ? [] : `in ${count} of ${seeds} seeds, ${note}`,
-    ),
+    ...Object.entries(warnings).map(([text, count]) => `in ${count} of ${seeds} seeds, ${text}`),
   ];
 }
 

@@ -26,11 +26,17 @@ test('fakes outlive a crash, but not a run', async () => {
     agent: (_, { fakes }) => fakes.push('agent'),
     settled: (_, steps) => steps.join() === 'actors of host-0,agent,actors of host-0,agent',
   };
-  assert.deepEqual([(await run(scenario)).violation, (await run(scenario)).violation], [null, null]);
+  assert.deepEqual(
+    [(await run(scenario)).violation, (await run(scenario)).violation],
+    [null, null],
+  );
 });
 
 test('an invariant sees a state that lasts one millisecond', async () => {
-  for (const rule of [(isBroken: boolean) => !isBroken, (isBroken: boolean) => isBroken && boom()]) {
+  for (const rule of [
+    (isBroken: boolean) => !isBroken,
+    (isBroken: boolean) => isBroken && boom(),
+  ]) {
     const { violation } = await run({
       setUp: () => ({ isBroken: false }),
       agent: async (_, { fakes }) => {
@@ -56,7 +62,8 @@ test('an async invariant outlives a crash of the node that it asks', async () =>
       await node.documents('flags', { parse: Boolean }).put('broken', true);
       await sleep(500);
     },
-    invariant: async ([node]) => !(await node?.documents('flags', { parse: Boolean }).get('broken')),
+    invariant: async ([node]) =>
+      !(await node?.documents('flags', { parse: Boolean }).get('broken')),
   });
   assert.equal(violation?.checker, 'invariant');
 });
@@ -91,8 +98,19 @@ const FAILING: readonly [string, Partial<ClusterOptions<unknown>>, string, RegEx
   ['the operator never returns', { operator: () => new Promise(() => {}) }, 'operator', /signal/],
   ['setUp throws', { setUp: boom }, 'set-up', /boom/],
   ['setUp is async', { setUp: async () => {} }, 'set-up', /must be synchronous/],
-  ['a job runs after the agent returned', { agent: () => setInterval(boom, 2_000) }, 'uncaught', /boom/],
+  [
+    'a job runs after the agent returned',
+    { agent: () => setInterval(boom, 2_000) },
+    'uncaught',
+    /boom/,
+  ],
   ['a job runs once a minute', { agent: () => setInterval(boom, 60_000) }, 'uncaught', /boom/],
+  [
+    'a job begins late',
+    { agent: () => sleep(3_000).then(() => setInterval(boom, 3_000)) },
+    'uncaught',
+    /boom/,
+  ],
 ];
 
 for (const [what, options, checker, message] of FAILING) {
@@ -108,7 +126,7 @@ test('a timer without a reference keeps no run going', async () => {
 });
 
 const UNTESTED: readonly [Partial<ClusterOptions>, RegExp][] = [
-  [{ agent: () => setInterval(boom, 60_000), settled: () => true }, /longer than the whole run/],
+  [{ agent: () => setInterval(boom, 60_000), settled: () => true }, /timer never fired/],
   [{ plan: planOf({ kind: 'pause', host: 7, atUs: 0, forUs: 1 }) }, /names a host/],
   [{ plan: planOf({ kind: 'pause', host: 0, atUs: 9_000_000, forUs: 1 }) }, /no fault happened/],
   [{ invariant: () => new Promise(() => {}) }, /never got an answer/],

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
+import { firstValueFrom, ignoreElements } from 'rxjs';
 import {
   type ClusterOptions,
   drawPlan,
@@ -51,7 +52,10 @@ test('only a long fault goes on after chaosUs, and its time-outs are counted', a
   const cut: Fault = { kind: 'partition', side: [0], oneWay: false, atUs: 0, forUs: 12_000_000 };
   const agent: Agent = async (node, { sleep }) => {
     await sleep(100);
-    await node.documents('any', { parse: Number }).put(node.id, 1).catch(() => {});
+    await node
+      .documents('any', { parse: Number })
+      .put(node.id, 1)
+      .catch(() => {});
   };
   const more = { agent, settled: () => true };
   assert.deepEqual((await run(cut, more)).errors, {});
@@ -82,6 +86,21 @@ test('a stop fails the run for broken shutdown code, but not for the errors that
     if (node.id === 'host-0') void poll();
   };
   assert.equal((await run(STOP, { agent: careless, settled: () => true })).violation, null);
+});
+
+test("a stop completes the node's observables, and excuses nothing on other hosts", async () => {
+  const waiting: Agent = (node) => firstValueFrom(node.events$.pipe(ignoreElements()));
+  assert.equal((await run(STOP, { agent: waiting, settled: () => true })).violation, null);
+  const aborting: Agent = ({ id }, { sleep }) => {
+    if (id === 'host-1') void sleep(300).then(() => AbortSignal.abort().throwIfAborted());
+    return sleep(2_000);
+  };
+  assert.equal((await run(STOP, { agent: aborting })).violation?.checker, 'unhandled-rejection');
+});
+
+test('an agent that ignores its signal is killed, and that takes none of the time to settle', async () => {
+  const agent: Agent = () => setInterval(() => {}, 100);
+  assert.equal((await run(STOP, { agent, settled: () => true })).violation, null);
 });
 
 test('a lost host never returns if the others settle without it', async () => {

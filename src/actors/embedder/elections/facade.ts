@@ -112,6 +112,7 @@ export class Elections {
     const why = `this node has its limit of ${LEASE_LIMITS.candidacies} candidacies`;
     throw new DwcpError('ERR_DWCP_LIMIT', `cannot join the election "${name}": ${why}`, {
       hint: 'End some through their signal, or let one holder do several jobs.',
+      isRetryable: false,
     });
   }
 

@@ -48,6 +48,7 @@ function notUpgraded(hosts: readonly string[]): DwcpError {
   const what = `elections wait until this release of dwcp has run on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
+    isRetryable: false,
   });
 }
 
