@@ -214,7 +214,12 @@ test('the queue keeps a batch until it is closed, and drops withdrawn calls', ()
   queue.withdraw(first);
   assert.equal(queue.open(), open);
   queue.close();
-  assert.deepEqual(queue.open(), { sequence: 2, calls: [third], writes: [third.write] });
+  assert.deepEqual(queue.open(), {
+    sequence: 2,
+    calls: [third],
+    writes: [third.write],
+    heldBack: [],
+  });
   const accepted = Array.from({ length: 300 }, () => queue.add(large())).filter(Boolean);
   assert.equal(accepted.length, Math.floor((16 << 20) / 60_001));
 });

@@ -78,19 +78,10 @@ export class Collection<T> implements Documents<T> {
     const { ifRevision, ifHeld, ...options } = acceptWrite(given);
     const guard = ifHeld && { ifHeld: guardOf(what, ifHeld) };
     const write = { key: this.#prefix + name, text, ifRevision, ...guard };
-    if (guard !== null && !this.#hasLeases) {
-      // A log without leases would refuse the whole batch. This host may only be lagging, though.
-      await this.#call(what, null, options);
-      if (!this.#hasLeases) throw leaseLost(what, guard.ifHeld);
-    }
     const result = (await this.#call(what, write, options)) as WriteResult;
     const refusal = refusalOf(what, write, result);
     if (refusal !== null) throw refusal;
     return result.revision;
-  }
-
-  get #hasLeases(): boolean {
-    return this.#parts.applied.machine.upgrade.hasLeases;
   }
 
   /** Resolves once this host has applied everything that was committed before the call. */

@@ -34,13 +34,14 @@ type Message =
 
 type Context = ActorContext<Message>;
 
+const LEASE_LOST: WriteResult = { verdict: 'leaseLost', revision: 0 };
 const RETRY_US = 20_000;
 const MAILBOX_LIMIT = 1024;
 
 export class DocumentProposer {
   readonly actor: ActorRef<Message>;
   readonly #parts: ProtocolParts;
-  readonly #queue = new CallQueue<DocumentCall>();
+  readonly #queue = new CallQueue<DocumentCall>(() => this.#hasLeases);
   #phase: 'idle' | 'due' | 'proposing' = 'idle';
 
   constructor(host: ActorHost, parts: ProtocolParts) {
@@ -82,6 +83,10 @@ export class DocumentProposer {
     return `documents are not available until this release of dwcp has run on ${hosts}`;
   }
 
+  get #hasLeases(): boolean {
+    return this.#parts.applied.machine.upgrade.hasLeases;
+  }
+
   #propose(context: Context): void {
     if (this.#queue.isEmpty) {
       this.#phase = 'idle';
@@ -118,11 +123,21 @@ export class DocumentProposer {
     const results = applied.machine.collections.resultsOf(self, id)?.values();
     // While a host becomes a voter, the state machine that serves reads may lag the one that answers.
     if (results === undefined) return this.#retry(context);
+    // The batch has brought this host up to date, so it was not just lagging behind the first lease.
+    if (!this.#hasLeases) this.#endHeldBack(succeeded(LEASE_LOST), context);
     this.#finish(context, ({ write }) => succeeded((write && results.next().value) ?? null));
   }
 
   #fail(error: DwcpError, context: Context): void {
+    this.#endHeldBack(failed(error), context);
     this.#finish(context, () => failed(error));
+  }
+
+  #endHeldBack(outcome: Outcome<WriteResult>, context: Context): void {
+    for (const call of this.#queue.open().heldBack) {
+      this.#queue.withdraw(call);
+      context.effect(() => call.done(outcome));
+    }
   }
 
   #finish(context: Context, outcomeOf: (call: DocumentCall) => Outcome<WriteResult | null>): void {

@@ -20,14 +20,22 @@ export interface Batch<Call> {
   readonly sequence: number;
   readonly calls: readonly Call[];
   readonly writes: readonly DocumentWrite[];
+  /** The guarded writes that keep their place in the queue, because the log had no leases. */
+  readonly heldBack: readonly Call[];
 }
 
 export class CallQueue<Call extends QueuedCall> {
   /** The calls that are in no batch yet, each with its size in bytes. */
   readonly #waiting = new Map<Call, number>();
+  readonly #hasLeases: () => boolean;
   #waitingBytes = 0;
   #sequence = 0;
   #open: Batch<Call> | null = null;
+
+  /** A log without leases would refuse a whole batch for one guarded write. */
+  constructor(hasLeases: () => boolean = () => true) {
+    this.#hasLeases = hasLeases;
+  }
 
   get isEmpty(): boolean {
     return this.#open === null && this.#waiting.size === 0;
@@ -66,8 +74,12 @@ export class CallQueue<Call extends QueuedCall> {
   #take(): Batch<Call> {
     const calls: Call[] = [];
     const writes: DocumentWrite[] = [];
+    const heldBack = this.#hasLeases()
+      ? []
+      : [...this.#waiting.keys()].filter(({ write }) => write?.ifHeld !== undefined);
     let batchBytes = 0;
     for (const [call, bytes] of this.#waiting) {
+      if (call === heldBack[0]) break;
       batchBytes += bytes;
       if (batchBytes > BATCH_BYTES_MAX || writes.length === COLLECTION_LIMITS.writesPerBatch) break;
       this.withdraw(call);
@@ -75,6 +87,6 @@ export class CallQueue<Call extends QueuedCall> {
       if (call.write !== null) writes.push(call.write);
     }
     this.#sequence += 1;
-    return { sequence: this.#sequence, calls, writes };
+    return { sequence: this.#sequence, calls, writes, heldBack };
   }
 }
