@@ -258,6 +258,28 @@ const cases: readonly EmbedderCase[] = [
       assert.deepEqual([await notesOf(node), await notesOf(node, 'host-1')], [[], ['1', '2']]);
     },
   },
+  {
+    name: 'a tell that a former owner refuses after its deadline is a fault at the sender',
+    actors: () => [
+      {
+        ...probe,
+        initialState: (context) => sleep(45_000).then(() => probe.initialState(context)),
+      },
+    ],
+    run: async (cluster) => {
+      const node = await startVm(cluster);
+      const sender = cluster.node('host-2');
+      const faults = faultsOf(sender);
+      sender.actor(probe, { ownerOf: 'vm' }).tell({ verb: 'note', text: 'late' });
+      await node.migrate('vm', { to: 'host-1' }).done;
+      await sleep(50_000);
+      assert.deepEqual(
+        faults.map(({ code }) => code),
+        ['ERR_DWCP_TIMEOUT'],
+      );
+      assert.match(faults[0]?.message ?? '', /host-0 does not have the role/);
+    },
+  },
 ];
 
 runOnSimulatedNodes([...eachVmCases, ...cases]);

@@ -91,7 +91,7 @@ export class RoleMail {
     this.#bytes -= message.payload.length;
     forget?.();
     if (forget !== null) return null;
-    return refusal('ERR_DWCP_TIMEOUT', `it was not delivered in time, because ${queue.obstacle}`);
+    return late(queue.obstacle);
   }
 
   /** Call it when the log or a link has changed. */
@@ -116,8 +116,10 @@ export class RoleMail {
 
   #transmit(queue: Queue, message: RoleMessage, host: string): void {
     const forget = this.#parts.send(host, message, (answer) => {
-      if (!queue.open.has(message)) return;
+      const isOverdue = !queue.open.has(message);
+      if (isOverdue && !message.isTell) return;
       if (!(answer instanceof Uint8Array) && answer.code === NOT_HERE.code) {
+        if (isOverdue) return this.#refuse(message, late(`${host} does not have the role`));
         queue.open.set(message, null);
         queue.obstacle = `${host} and this host disagree about who that is`;
         return;
@@ -134,6 +136,14 @@ export class RoleMail {
     this.#parts.scheduler.defer(() => message.onAnswer(refused, describeAddress(message.role)));
   }
 
+  /** A tell that is in a mailbox may still be handled or refused, so its answer is still heard. */
+  #expire(tell: RoleMessage): void {
+    const open = this.#queues.get(keyOf(tell.role))?.open;
+    if (open?.get(tell)) open.set(tell, () => {});
+    const refused = this.withdraw(tell);
+    if (refused !== null) this.#refuse(tell, refused);
+  }
+
   #keepTicking(): void {
     if (this.#isTicking || this.#count === 0) return;
     const { scheduler } = this.#parts;
@@ -142,13 +152,16 @@ export class RoleMail {
       this.#isTicking = false;
       for (const [message, deadlineUs] of this.#tellDeadlinesUs) {
         if (deadlineUs > scheduler.nowUs()) break;
-        const late = this.withdraw(message);
-        if (late !== null) this.#refuse(message, late);
+        this.#expire(message);
       }
       this.retry();
       this.#keepTicking();
     });
   }
+}
+
+function late(obstacle: string | null): Refusal {
+  return refusal('ERR_DWCP_TIMEOUT', `it was not delivered in time, because ${obstacle}`);
 }
 
 function keyOf({ kind, name }: Role): string {
