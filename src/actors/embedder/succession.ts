@@ -17,7 +17,16 @@ export interface Caller {
 /** True if the code that runs now succeeds the crashed instance that made a registration. */
 export type IsSuperseded = () => boolean;
 
+/** The time from an actor's crash until one of its instances has completed `initialState`. */
+export interface Outage {
+  readonly actor: string;
+  /** The text of the latest exception. */
+  cause: string;
+  isOver: boolean;
+}
+
 export class Succession {
+  readonly #outages = new Map<string, Outage>();
   #running: Caller | null = null;
   /** By actor: its instance, if that awaits, or has crashed and has no successor yet. */
   readonly #inBackground = new Map<string, Caller>();
@@ -35,10 +44,21 @@ export class Succession {
     return mark(() => (this.#running ? [this.#running] : []));
   }
 
-  /** The result says whether the instance whose code is on the stack has ended since. */
-  markEnd(): () => boolean {
+  /** The result gives the actor's latest outage, once the instance on the stack has crashed. */
+  markCrash(): () => Readonly<Outage> | undefined {
     const maker = this.#running;
-    return () => maker?.hasEnded === true;
+    return () => (maker?.hasEnded ? this.#outages.get(maker.actor) : undefined);
+  }
+
+  crashed({ actor }: Caller, cause: string): void {
+    const outage = this.#outages.get(actor);
+    if (outage?.isOver === false) outage.cause = cause;
+    else this.#outages.set(actor, { actor, cause, isOver: false });
+  }
+
+  started({ actor }: Caller): void {
+    const outage = this.#outages.get(actor);
+    if (outage !== undefined) outage.isOver = true;
   }
 
   run<T>(caller: Caller, code: () => T): T {

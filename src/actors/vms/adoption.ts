@@ -84,6 +84,7 @@ export class Adoption {
   #preparationTime(vm: string): PreparationTime | undefined {
     const { host, ownership, view } = this.#parts;
     if (!view.preparations.isNeeded()) return undefined;
+    if (ownership.hasCaughtUp?.() === false) return 'registered';
     return (ownership.get(vm)?.owner ?? host) === host ? 'first' : 'registered';
   }
 

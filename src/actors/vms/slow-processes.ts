@@ -2,7 +2,8 @@
 
 import type { SlowProcess } from '../../ports/vmm/progress.ts';
 import type { StoredSpec, VmPorts } from '../../ports/vms.ts';
-import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import { IS_STARTING, stillStarting } from '../../protocols/vms/errors.ts';
+import { type Completion, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import { factsOf } from '../definitions/definition.ts';
 import type { NodeView } from '../view/view.ts';
@@ -25,25 +26,30 @@ export class SlowProcesses {
     this.#report = report;
   }
 
-  /** Other VMs are placed meanwhile, so a slow one counts as being here until `start` completes. */
+  /**
+   * Other VMs are placed meanwhile, so a slow one counts as being here until `start` completes. One
+   * that the embedder prepares for counts at once, because the log may not name this host yet.
+   */
   start(
     vm: string,
     spec: StoredSpec,
     start: (onProgress: OnSlowStart, done: Completion<unknown>) => void,
     done: Completion<unknown>,
   ): void {
-    const { starting } = this.#parts.view;
-    let isSlow = false;
-    const onProgress: OnSlowStart = (slow) => {
-      const pid = slow?.pid ?? null;
-      isSlow = true;
+    const { starting, preparations } = this.#parts.view;
+    let isListed = false;
+    const list = (pid: number | null): void => {
+      isListed = true;
       const facts = attempt(() => factsOf(vm, spec));
-      if (facts.ok)
-        starting.set(vm, { pid, facts: { ...facts.value, held: 'the VM is starting' } });
+      if (facts.ok) starting.set(vm, { pid, facts: { ...facts.value, held: IS_STARTING } });
+    };
+    const onProgress: OnSlowStart = (slow) => {
+      list(slow?.pid ?? null);
       this.#report(vm);
     };
+    if (preparations.isNeeded() && !starting.has(vm)) list(null);
     start(onProgress, (outcome) => {
-      if (isSlow) starting.delete(vm);
+      if (isListed) starting.delete(vm);
       done(outcome);
     });
   }
@@ -64,11 +70,4 @@ export class SlowProcesses {
       done(outcome);
     });
   }
-}
-
-function stillStarting(vm: string, host: string, pid: number | null): DwcpError {
-  const kill = pid === null ? '' : ` To make its start fail now, kill process ${pid} on ${host}.`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is still starting on "${host}"`, {
-    hint: `Stop it once it runs.${kill}`,
-  });
 }

@@ -27,7 +27,7 @@ export interface Adoptee {
 
 /**
  * When the embedder's program prepares for the VM. That comes `first`, so that a refusal leaves the
- * log as it was. If another host seems to own the VM, it waits until the log has `registered` it
+ * log as it was. If another host may own the VM, it waits until the log has `registered` it
  * here, so that a mistaken name does not disturb that VM.
  */
 export type PreparationTime = 'first' | 'registered';

@@ -22,6 +22,16 @@ export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
   });
 }
 
+/** The `held` of a VM that a host reports before it runs. Other hosts recognise it by this text. */
+export const IS_STARTING = 'the VM is starting';
+
+export function stillStarting(vm: string, host: string, pid: number | null = null): DwcpError {
+  const kill = pid === null ? '' : ` To make its start fail now, kill process ${pid} on ${host}.`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is still starting on "${host}"`, {
+    hint: `Stop it once it runs.${kill}`,
+  });
+}
+
 /**
  * How long a start or stop waits until this host has applied the change, so that the caller's next
  * command sees it.

@@ -8,7 +8,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { secondCopy } from './choice.ts';
-import { APPLIED_WITHIN_MS, notApplied, unknownVm } from './errors.ts';
+import { APPLIED_WITHIN_MS, IS_STARTING, notApplied, stillStarting, unknownVm } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -20,10 +20,11 @@ import {
 } from './procedure.ts';
 import { awaitsStop, isStopping, lastEnd } from './restart/wanted.ts';
 
-type Phase = 'surveying' | 'stopping' | 'awaitingLog';
+type Phase = 'searching' | 'surveying' | 'stopping' | 'awaitingLog';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
-  new: ['surveying', 'stopping', 'ended'],
+  new: ['searching', 'surveying', 'stopping', 'ended'],
+  searching: ['surveying', 'stopping', 'ended'],
   surveying: ['stopping', 'ended'],
   stopping: ['awaitingLog', 'ended'],
   awaitingLog: ['ended'],
@@ -48,7 +49,14 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const host = this.#host;
     switch (phase) {
       case 'new':
-        return this.#begin();
+        return this.#mayBePreparing() ? this.#search() : this.#begin();
+      case 'searching': {
+        assert(input.type === 'surveyed', 'a survey is answered with the cluster');
+        const starter = input.cluster.hosts.find(({ vms }) =>
+          vms.some(({ name, held }) => name === vm && held === IS_STARTING),
+        );
+        return starter ? this.fail(stillStarting(vm, starter.name)) : this.#begin();
+      }
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         // With `--already-off`, refuse if any host still has a process of the VM. Unregistering the
@@ -67,6 +75,19 @@ export class Stop extends Procedure<Phase, VmPlace> {
         return this.fail(force || alreadyOff ? notApplied(vm, host) : stillOn(vm));
       }
     }
+  }
+
+  /** A program prepares for a VM before the log names its host. A stop does prevent a restart. */
+  #mayBePreparing(): boolean {
+    const { vm, known } = this;
+    if (known.needsPreparation?.() !== true) return false;
+    return known.log().get(vm) === null && !awaitsStop(vm, known);
+  }
+
+  #search(): VmEffects<VmPlace> {
+    const { vm, known } = this;
+    if (known.isOpening(vm)) return this.fail(stillStarting(vm, known.self));
+    return known.isDefined(vm) ? this.enter('searching', { type: 'survey' }) : this.#begin();
   }
 
   #begin(): VmEffects<VmPlace> {

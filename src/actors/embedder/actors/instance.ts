@@ -108,10 +108,15 @@ export class Instance implements Caller {
     try {
       const state = this.#parts.succession.run(this, code);
       if (isThenable(state)) this.#await(state);
-      else this.#state = state;
+      else this.#setState(state);
     } catch (thrown) {
       this.#crash(thrown);
     }
+  }
+
+  #setState(state: unknown): void {
+    this.#state = state;
+    if (!this.hasEnded) this.#parts.succession.started(this);
   }
 
   #await(next: PromiseLike<unknown>): void {
@@ -120,7 +125,7 @@ export class Instance implements Caller {
     succession.enterBackground(this);
     const resolved = (state: unknown): void => {
       if (this.hasEnded) return;
-      this.#state = state;
+      this.#setState(state);
       this.#isAwaiting = false;
       succession.leaveBackground(this);
       onResolved();

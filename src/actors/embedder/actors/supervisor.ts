@@ -146,6 +146,7 @@ export class Supervisor implements Job {
     const text = textOf(thrown);
     const crashed = refusal('ERR_DWCP_HANDLER_FAILED', `the actor crashed: ${text}`);
     instance.end();
+    parts.succession.crashed(instance, text);
     instance.refuseUnanswered(crashed);
     this.#instance = null;
     this.#stalls.released();

@@ -44,7 +44,8 @@ export class EachVm implements Preparations {
   isNeeded(): boolean {
     // A stopping node has lost its registrations, and must not take that for their consent.
     if (this.#isStopped && this.#isWatching) return true;
-    return !this.#parts.gate.isOpen || [...this.#registrations].some(({ prepare }) => prepare);
+    if (!this.#parts.gate.isOpen || this.#registrations.whatIsMissing() !== null) return true;
+    return [...this.#registrations].some(({ prepare }) => prepare);
   }
 
   prepare(request: PreparationRequest, done: Completion<void>): () => void {

@@ -9,6 +9,7 @@ import { textOf } from '../actors/codec.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import type { StartupGate } from '../startup-gate.ts';
 import type { Registration } from './registration.ts';
+import type { Registrations } from './registrations.ts';
 import type { Signals } from './signals.ts';
 
 export interface PreparationParts {
@@ -16,7 +17,7 @@ export interface PreparationParts {
   readonly scheduler: Scheduler;
   readonly signals: Signals;
   readonly gate: StartupGate;
-  readonly registrations: Iterable<Registration>;
+  readonly registrations: Registrations;
   /** Unique on this node, and names the timers. */
   readonly id: number;
 }
@@ -26,6 +27,8 @@ export interface Attempt extends PreparationRequest {
 }
 
 const REPORT_EVERY_US = 3_000_000;
+/** Longer than one restart of an actor shuts the gate. Repeated crashes could keep it shut. */
+const GATE_WAIT_US = 15_000_000;
 
 export class Preparation {
   readonly #vm: string;
@@ -38,6 +41,8 @@ export class Preparation {
   readonly #called = new Set<Registration>();
   /** The timer of each handler that has not settled. */
   readonly #pending = new Map<Registration, string>();
+  /** How long the waiting attempts have spent at the gate, in steps of one report. */
+  #atGateUs = 0;
   #isOver = false;
   #wasAccepted = false;
 
@@ -102,6 +107,7 @@ export class Preparation {
   #takeWaiting(): readonly Attempt[] {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
+    this.#atGateUs = 0;
     this.#parts.scheduler.cancelTimer(`preparing ${this.#parts.id}`);
     return waiting;
   }
@@ -114,6 +120,8 @@ export class Preparation {
   /** Also calls the handlers that were registered while the others ran. */
   #advance(): void {
     if (!this.#parts.gate.isOpen) return this.#advanceLater();
+    const missing = this.#parts.registrations.whatIsMissing();
+    if (missing !== null && this.#waiting.size > 0) return this.#refuse(missing);
     for (const registration of this.#parts.registrations) {
       if (this.#waiting.size === 0) return;
       if (registration.prepare && !this.#called.has(registration)) void this.#call(registration);
@@ -148,9 +156,13 @@ export class Preparation {
   }
 
   #reportLater(): void {
-    const { scheduler, id } = this.#parts;
+    const { scheduler, registrations, id } = this.#parts;
     scheduler.setTimer(`preparing ${id}`, REPORT_EVERY_US, () => {
-      if (this.#waiting.size > 0) this.#reportLater();
+      if (this.#waiting.size === 0) return;
+      if (this.#pending.size === 0) this.#atGateUs += REPORT_EVERY_US;
+      if (this.#atGateUs >= GATE_WAIT_US)
+        return this.#refuse(registrations.whatIsMissing() ?? 'it is still starting');
+      this.#reportLater();
       for (const { onWait } of this.#waiting) onWait?.();
     });
   }

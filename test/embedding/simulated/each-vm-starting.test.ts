@@ -1,0 +1,91 @@
+/** `eachVm` while an actor, a node or a VM is still starting. */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { DwcpNode } from '../../../src/api.ts';
+import { memoryGuest } from '../../../src/hypervisors/memory-guest.ts';
+import { type EmbedderCase, HOSTS } from '../../conformance/embedder/cluster.ts';
+import { Follower, followAll, SPEC } from '../../conformance/embedder/each-vm.ts';
+import { probe } from '../../conformance/embedder/probe-actor.ts';
+import { until } from '../../util/until.ts';
+import { runOnSimulatedNodes } from './run-cases.ts';
+
+const GUEST = memoryGuest({ name: 'vm', memoryBytes: SPEC.memoryBytes });
+const prepared = new WeakSet<DwcpNode>();
+const broken = new WeakSet<DwcpNode>();
+const adoptsAtStart = { isOn: false, seen: [] as string[] };
+
+runOnSimulatedNodes([
+  ...(['before', 'after'] as const).map(
+    (when): EmbedderCase => ({
+      name: `an actor that keeps crashing ${when} it registers refuses VMs until it has started`,
+      actors: () => [
+        {
+          ...probe,
+          initialState: (context) => {
+            const { node, signal } = context;
+            if (when === 'before' && broken.has(node)) throw new Error('no database');
+            node.eachVm({ signal, prepare: () => prepared.add(node) });
+            if (broken.has(node)) throw new Error('no database');
+            return probe.initialState(context);
+          },
+        },
+      ],
+      run: async (cluster) => {
+        const node = cluster.node('host-0');
+        await node.vms.define('vm', SPEC);
+        broken.add(node);
+        await assert.rejects(node.actor(probe).ask({ verb: 'throw' }));
+        for (let attempt = 0; attempt < 2; attempt += 1) {
+          await assert.rejects(node.vms.start('vm', { host: node.id }), {
+            code: 'ERR_DWCP_INCOMPATIBLE',
+            message: /actor "probe" has crashed: no database/,
+          });
+        }
+        broken.delete(node);
+        await node.actor(probe).ask({ verb: 'echo' });
+        await node.vms.start('vm', { host: node.id });
+        assert.ok(prepared.has(node));
+      },
+    }),
+  ),
+  {
+    name: 'a stop during the prepare of a start says where the VM is starting',
+    run: async (cluster) => {
+      const [, b] = followAll(cluster);
+      b.decide = () => sleep(2_000);
+      await cluster.node('host-0').vms.define('vm', SPEC);
+      const started = cluster.node('host-0').vms.start('vm', { host: 'host-1' });
+      await b.saw('prepare vm from null');
+      for (const host of HOSTS)
+        await assert.rejects(cluster.node(host).vms.stop('vm'), /still starting on "host-1"/);
+      await started;
+      const { vms } = cluster.node('host-0');
+      await vms.stop('vm', { force: true });
+      await assert.rejects(vms.stop('vm'), { code: 'ERR_DWCP_GUEST_UNKNOWN' });
+    },
+  },
+  {
+    name: 'a host that has not caught up prepares nothing for the name of a VM on another host',
+    actors: () => [
+      {
+        ...probe,
+        initialState: (context) => {
+          if (adoptsAtStart.isOn) {
+            const { notes } = new Follower(context.node);
+            context.node.adopt(GUEST).catch(({ code }) => adoptsAtStart.seen.push(...notes, code));
+          }
+          return probe.initialState(context);
+        },
+      },
+    ],
+    run: async (cluster) => {
+      await cluster.stop('host-1');
+      await cluster.node('host-0').adopt(GUEST);
+      adoptsAtStart.isOn = true;
+      await cluster.start('host-1');
+      await until(() => adoptsAtStart.seen.length > 0);
+      adoptsAtStart.isOn = false;
+      assert.deepEqual(adoptsAtStart.seen.splice(0), ['ERR_DWCP_NOT_OWNER']);
+    },
+  },
+]);
