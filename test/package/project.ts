@@ -15,11 +15,14 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const checkout: string = fileURLToPath(new URL('../../../', import.meta.url));
-export const project: string = mkdtempSync(join(tmpdir(), 'dwcp-package-'));
+/** A project that has installed the package in another way, such as from a git URL. It is kept. */
+const given = process.env['DWCP_TEST_PROJECT'];
+export const project: string = given ?? mkdtempSync(join(tmpdir(), 'dwcp-package-'));
 export const installed: string = join(project, 'node_modules/dwcp');
 
 /** Recreates npm's layout without a registry: unpacks the tarball, and links our dependencies. */
 export function install(): void {
+  if (given !== undefined) return;
   // Skip the pack scripts. The checkout is already built, or this test would not be running.
   const pack = ['pack', '--ignore-scripts', '--json', '--pack-destination', project];
   execFileSync('npm', pack, { cwd: checkout, stdio: ['ignore', 'pipe', 'ignore'] });
@@ -35,7 +38,7 @@ export function install(): void {
 }
 
 export function uninstall(): void {
-  rmSync(project, { recursive: true, force: true, maxRetries: 5 });
+  if (given === undefined) rmSync(project, { recursive: true, force: true, maxRetries: 5 });
 }
 
 /** Compiles strictly, and also checks the declarations of all packages. */
