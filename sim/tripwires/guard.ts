@@ -7,7 +7,7 @@ import { type AnyFunction, check, TIME, timekeepers } from './check.ts';
 export type Applies = (args: readonly unknown[], self: unknown) => boolean;
 
 const always: Applies = () => true;
-/** Each guard by itself, and each guarded class by the original. */
+/** Maps a guarded class to its guard, and every guard to itself. */
 const guards = new WeakMap<object, AnyFunction>();
 
 export function isGuard(value: object): boolean {
@@ -110,7 +110,7 @@ function guardedFunction(
   return guarded;
 }
 
-/** A substitute takes a callback, so it cannot stand in. It is met by the calls further down. */
+/** A substitute takes a callback, so it cannot replace this form. The functions that this form calls are substituted instead. */
 function guardedPromisified(
   original: AnyFunction,
   what: string,

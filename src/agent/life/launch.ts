@@ -24,10 +24,9 @@ export interface Launcher {
 }
 
 export async function launchAgent(said: StartAgentOptions, launcher: Launcher): Promise<Agent> {
-  const options = acceptAgentOptions(said);
-  const managed = options.manageProcess === true ? new ManagedProcess() : null;
+  const managed = said?.manageProcess === true ? new ManagedProcess() : null;
   try {
-    return await launch(options, launcher, managed);
+    return await launch(acceptAgentOptions(said), launcher, managed);
   } catch (error) {
     managed?.exitUnderSystemd(error);
     throw error;

@@ -105,7 +105,7 @@ async function startRun(config: AgentConfig, parts: RestartingParts): Promise<Ru
       return node;
     },
   });
-  const program = new ProgramRun(running.node, parts.onStart, end);
+  const program = new ProgramRun(running.node, parts.onStart, end, parts.logger);
   parts.onReady(running);
   // An `onStart` that fails at once may not have called `eachVm`, so its node admits no VM.
   setImmediate(() => isEnding || admitVms());

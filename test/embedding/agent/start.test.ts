@@ -141,6 +141,15 @@ test('without onStart, an agent restarts only if no registration would be lost',
   assert.match(reason, /would lack its call of accept/);
 });
 
+test('beside onStart, a registration on agent.node is not lost silently either', async (t) => {
+  const agent = await start(await setUpHost(t), {
+    onStart: (_, { signal }) => signal.addEventListener('abort', () => assert.fail('planted')),
+  });
+  agent.node.eachVm({});
+  halt(agent.node);
+  assert.match((await agent.halted).message, /would lack its call of eachVm/);
+});
+
 test('the whole agent stops with its node, and after a failure of onStart', async (t) => {
   const host = await setUpHost(t);
   const error = new DwcpError('ERR_DWCP_STORAGE', 'the disk failed');
