@@ -9,7 +9,10 @@ const timing = { setUpUs: 1_000_000, chaosUs: 1_000_000, progressUs: 3_000_000 }
 
 function run<Fakes = void>(more: Partial<ClusterOptions<Fakes>>) {
   return simulateCluster<Fakes>({
-    ...{ hosts: 1, seed: 1, plan: calmPlan, timing },
+    hosts: 1,
+    seed: 1,
+    plan: calmPlan,
+    timing,
     agent: () => {},
     ...more,
   });
