@@ -148,3 +148,18 @@ test('a replica does not set out for a host that another replica is on its way t
   assert.equal(run.step({ type: 'beat', nowUs: 0, cluster: now }).length, 0);
   assert.equal(run.step({ type: 'beat', nowUs: 1, cluster: before }).length, 1);
 });
+
+test('a refused VM gets another host although its source still reports the migration', () => {
+  const others = [host('b', 9), host('c', 9)];
+  const idle = cluster([host('a', 9, { vms: [vm('v1', 1)] }), ...others]);
+  const held = 'the VM is in migration m';
+  const stale = cluster([host('a', 9, { vms: [{ ...vm('v1', 1), held }] }), ...others]);
+  const run = PlanRun.begin(planned(idle, EMPTY_A), 'ann');
+  const [first] = run.step({ type: 'beat', nowUs: 0, cluster: idle });
+  const problem = { code: 'ERR_DWCP_INCOMPATIBLE', message: 'no', hint: null };
+  run.step({ type: 'report', vm: 'v1', report: { type: 'failed', problem } });
+  const orders = [stale, idle, idle].flatMap((now, beat) =>
+    run.step({ type: 'beat', nowUs: (beat + 1) * 250_000, cluster: now }),
+  );
+  assert.deepEqual([first, ...orders].map((order) => order?.to).sort(), ['b', 'c']);
+});

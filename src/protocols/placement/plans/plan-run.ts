@@ -228,8 +228,12 @@ export class PlanRun {
     }
     const check = new StepCheck(this.#plan, cluster);
     const unfit = this.#unfit.get(vm) ?? [];
+    const isStuck = this.#nowUs - (this.#activeUs ?? 0) >= SETTLE_US;
     if (unfit.includes(to)) {
       const next = check.alternative(vm, unfit);
+      // The source's last report may still show the VM in the migration that was refused.
+      const isBusy = hostOfVm(cluster, vm)?.vms.some(({ name, held }) => name === vm && held);
+      if (next === undefined && isBusy && !isStuck) return false;
       this.#change(
         vm,
         next === undefined ? { state: 'failed' } : { to: next, estimate: undefined },
@@ -242,7 +246,6 @@ export class PlanRun {
       this.#change(vm, { state: 'moving', problem: null });
       return true;
     }
-    const isStuck = this.#nowUs - (this.#activeUs ?? 0) >= SETTLE_US;
     if (!isStuck && !this.#isLost(to)) return false;
     const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
     // Only an evacuation may switch to another destination. Other plans chose `to` on purpose.
