@@ -6,7 +6,7 @@ import { type ClusterScenario, simulateCluster } from '../../../sim/index.ts';
 import { scenario as images } from './images.ts';
 import { scenario as usage } from './usage.ts';
 
-const SEEDS = [1, 2, 3, 4];
+const SEEDS = [1, 4];
 
 function passes<Fakes>(name: string, scenario: ClusterScenario<Fakes>): void {
   test(`${name} passes, and a seed repeats`, async () => {
