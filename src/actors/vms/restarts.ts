@@ -70,6 +70,8 @@ class Restarts {
     }
     if (message.type === 'poll') {
       pollLater(context);
+      // The node's own poll rests while this host has no VM.
+      this.#parts.view.showLeader(this.#parts.ownership.group());
       // While the log is being replayed, definitions and stops may still be missing.
       if (this.#parts.ownership.hasCaughtUp?.() === false) return;
       this.#reportAll(context);

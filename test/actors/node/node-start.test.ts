@@ -70,8 +70,9 @@ test('a node tells when it is ready, and what changed; once it stopped nothing s
   try {
     await node.ready();
     assert.equal(node.group().leader, 'a');
+    await until(() => told.includes('leader a'), 'the leader is told without a VM');
     await node.adopt(memoryGuest({ name: 'vm', memoryBytes: MEMORY_BYTES }));
-    await until(() => told.includes('leader a'), 'the leader is told');
+    await until(() => told.includes('owner a'), 'the owner is told');
     assert.ok(told.includes('owner a') && told.includes('guest running'), told.join(', '));
     await endGuests(node);
     assert.ok(told.includes('guest undefined'), told.join(', '));
