@@ -36,7 +36,13 @@ export type { Operation } from './checkers/operation.ts';
 export { checkOwnership, type OwnershipResult, type RunInterval } from './checkers/ownership.ts';
 export type { OrderConflict } from './checkers/register-zones.ts';
 export { checkDeterminism, type DeterminismReport, type EventText } from './determinism.ts';
-export type { AgentContext, ClusterOptions, ClusterScenario, SimulatedCluster, SimulatedContext } from './embedder/options.ts';
+export type {
+  AgentContext,
+  ClusterOptions,
+  ClusterScenario,
+  SimulatedCluster,
+  SimulatedContext,
+} from './embedder/options.ts';
 export { shrinkCluster, simulateCluster } from './embedder/simulate-cluster.ts';
 export type { HostClock } from './models/clock.ts';
 export type { SimDisk } from './models/disk.ts';

@@ -1,5 +1,13 @@
 /** Hands out addresses. Every host runs this actor, and the one with the lease decides. */
-import { type ActorDefinition, type ActorType, DwcpError, type DwcpNode, type Documents, defineActor, type Lease } from 'dwcp';
+import {
+  type ActorDefinition,
+  type ActorType,
+  type Documents,
+  DwcpError,
+  type DwcpNode,
+  defineActor,
+  type Lease,
+} from 'dwcp';
 import protobuf from 'protobufjs';
 import type { Network } from './network.js';
 

@@ -1,6 +1,7 @@
 /** Runs the test's own code beside the hosts: `setUp`, `operator` and `invariant`. */
-import { DwcpError } from '../../src/util/errors.ts';
+
 import type { DwcpNode } from '../../src/api.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 import { accept } from '../../src/util/input/form.ts';
 import type { CallWatcher } from '../../src/util/open-calls.ts';
 import type { SimEventLoop } from '../event-loop/event-loop.ts';
@@ -60,7 +61,8 @@ export class Observer<Fakes> {
         await this.#untilStarted(host);
       },
     };
-    if (scenario.setUp !== undefined) world.schedule(0, 'phase', 'setUp', null, () => this.#setUp());
+    if (scenario.setUp !== undefined)
+      world.schedule(0, 'phase', 'setUp', null, () => this.#setUp());
     if (scenario.invariant !== undefined) {
       world.checkers.push({ name: 'invariant', onEvent: () => this.#afterEvent() });
     }

@@ -2,10 +2,10 @@
 import type * as fs from 'node:fs/promises';
 import { FENCING } from '../../src/actors/options/vm-settings.ts';
 import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
+import type { Fencing } from '../../src/ports/vms.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept, callable, type Form, listOf, record } from '../../src/util/input/form.ts';
 import { guestName } from '../../src/util/input/name.ts';
-import type { Fencing } from '../../src/ports/vms.ts';
 import { flag, whole, word } from '../../src/util/input/number.ts';
 import { checkFaults } from '../replay.ts';
 import type { FaultPlan } from '../world/fault-plan.ts';

@@ -14,7 +14,9 @@ import { type ClusterOptions, checkOptions } from './options.ts';
  * Runs `agent` on every host of a simulated cluster, under one seed and one fault plan. Rejects only
  * for invalid options: a failed run resolves with its `violation`.
  */
-export async function simulateCluster<Fakes = void>(options: ClusterOptions<Fakes>): Promise<SimulationResult> {
+export async function simulateCluster<Fakes = void>(
+  options: ClusterOptions<Fakes>,
+): Promise<SimulationResult> {
   const { scenario, run } = await prepare(options);
   const result = await inOwnTask(() => simulate(scenario, run));
   for (const warning of result.warnings) warnOnce(warning);

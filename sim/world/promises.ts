@@ -8,8 +8,8 @@ import { promiseHooks } from 'node:v8';
 import type { PlanShape } from '../arbitraries.ts';
 import { callerHere } from '../tripwires.ts';
 import type { FaultPlan } from './fault-plan.ts';
-import type { SimulationResult } from './simulate.ts';
 import type { Scenario, Timing } from './scenario.ts';
+import type { SimulationResult } from './simulate.ts';
 import type { World } from './world.ts';
 
 /** A scenario that runs promise jobs. It must be simulated inside `inOwnTask`. */

@@ -47,7 +47,6 @@ import type { Protocol, ProtocolParts } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { recordsProtocol } from '../sync/records.ts';
-import { recoveredView } from './recovered-view.ts';
 import type { NodeView } from '../view/view.ts';
 import { Adoption } from '../vms/adoption.ts';
 import { SpawnedVms } from '../vms/spawn.ts';
@@ -55,6 +54,7 @@ import { HostVolumes, VOLUMES } from '../volumes/volumes.ts';
 import { NodeCommands } from './commands.ts';
 import { linksOptions, linkTo } from './link-options.ts';
 import { withRecord } from './members.ts';
+import { recoveredView } from './recovered-view.ts';
 
 export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];
 

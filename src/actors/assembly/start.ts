@@ -30,10 +30,10 @@ import { acceptNodeOptions } from '../options/accept.ts';
 import type { PbftParts } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateCarrier } from '../sync/state/carrier.ts';
-import { whenListed } from './recovered-view.ts';
 import { NodeAssembly, shutDown } from './assembly.ts';
 import { joinInstead, rememberPeers } from './founder.ts';
 import { IdentityOnDisk } from './host-identity.ts';
+import { whenListed } from './recovered-view.ts';
 import { loadRenewal } from './renewal.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
 

@@ -14,7 +14,10 @@ const PLANS = arbitraries.faultPlan({ hosts: 3, clients: 0, durationUs: 5_000_00
 const SEARCH = { seed: Number(process.env['DWCP_SEED'] ?? 1), numRuns: 300, endOnFailure: true };
 
 /** The copy lies inside the package, so that it can import dwcp by name. */
-async function plant({ file, edits }: Bug, context: TestContext): Promise<ClusterScenario<unknown>> {
+async function plant(
+  { file, edits }: Bug,
+  context: TestContext,
+): Promise<ClusterScenario<unknown>> {
   const copy = mkdtempSync(join(DIST, '../build/planted-'));
   context.after(() => rmSync(copy, { recursive: true }));
   for (const directory of ['examples/addresses', 'test/embedding/programs']) {

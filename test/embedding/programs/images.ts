@@ -21,7 +21,9 @@ const store = defineActor<null, object, { names: string[] }>({
       await rm('/srv/incoming', { recursive: true, force: true });
       for (const each of ['incoming', 'store']) await mkdir(`/srv/${each}`, { recursive: true });
     });
-    node.streams.accept('image', (incoming) => receive(incoming).catch(failStream(incoming)), { signal });
+    node.streams.accept('image', (incoming) => receive(incoming).catch(failStream(incoming)), {
+      signal,
+    });
     return null;
   },
   async behavior(state, _query, { reply }) {
@@ -93,7 +95,8 @@ async function whileDiskFails(work: () => Promise<void>): Promise<void> {
 type Disks = Map<string, SimulatedContext['files']>;
 
 const IMAGES_PER_HOST = 4;
-const imagesOf = (host: string) => Array.from({ length: IMAGES_PER_HOST }, (_, index) => `${host}-${index}.img`);
+const imagesOf = (host: string) =>
+  Array.from({ length: IMAGES_PER_HOST }, (_, index) => `${host}-${index}.img`);
 const contentOf = (name: string) => Buffer.alloc(150_000, name);
 
 export const scenario: ClusterScenario<Disks> = {
@@ -121,7 +124,10 @@ export const scenario: ClusterScenario<Disks> = {
       const files = disks.get(id) ?? assert.fail();
       const others = nodes.filter((node) => node.id !== id && disks.has(node.id));
       for (const other of others) {
-        const published = await disks.get(other.id)?.readdir('/srv/outbox').catch(() => []);
+        const published = await disks
+          .get(other.id)
+          ?.readdir('/srv/outbox')
+          .catch(() => []);
         for (const name of published ?? []) {
           const content = await files.readFile(`/srv/store/${name}`);
           assert.ok(content.equals(contentOf(name)), `${name} on ${id} is damaged`);
