@@ -145,8 +145,10 @@ test('raw and qcow2 move beside a shared disk; a base and a disc that are there 
   );
 });
 
-test('the way back goes to the old images with what changed, and a paused VM stays paused', async () => {
+test('the way back goes to the old images with what changed, and a paused VM stays paused', async (t) => {
   await monitor((qmp) => qmp.ask('stop'));
+  // Also after a failure, because a later test waits for the guest's writes.
+  t.after(() => monitor((qmp) => qmp.ask('cont')));
   const disks = await move('a');
   assertLittleSent(...Object.values(disks));
   assert.deepEqual(
@@ -154,7 +156,6 @@ test('the way back goes to the old images with what changed, and a paused VM sta
     [path('data.raw'), path('top.qcow2')],
   );
   assert.equal((await monitor(look)).status, 'paused');
-  await monitor((qmp) => qmp.ask('cont'));
 });
 
 test('a cancelled move counts its disks and goes on where it was; without its base a disk comes flat', async () => {
