@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
-import type { AdminClient } from '../../src/agent/admin-client.ts';
+import type { AdminClient } from '../../src/agent/admin/client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
 import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { textOf } from '../../src/hypervisors/vmm/find-process.ts';

@@ -5,7 +5,7 @@ import { comparisonOf, differenceIn } from '../../src/actors/migration/compariso
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import { type MigrationEnded, OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
-import { receiptFromWire } from '../../src/agent/admin-wire.ts';
+import { receiptFromWire } from '../../src/agent/admin/status-wire.ts';
 import { runAndFollow } from '../../src/cli/follow-plan.ts';
 import { PlanRun } from '../../src/protocols/placement/plans/plan-run.ts';
 import { systemRandom } from '../../src/system/random.ts';

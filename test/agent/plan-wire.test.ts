@@ -8,7 +8,7 @@ import {
   planToWire,
   verdictFromWire,
   verdictToWire,
-} from '../../src/agent/plan-wire.ts';
+} from '../../src/agent/admin/plan-wire.ts';
 import { FORECASTS, PLAN, VERDICT } from './samples.ts';
 
 test('plans, verdicts and forecasts arrive at the command line as the agent has them', () => {

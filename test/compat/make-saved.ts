@@ -6,7 +6,7 @@
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import type { AgentStatus } from '../../src/agent/admin-wire.ts';
+import type { AgentStatus } from '../../src/agent/admin/status-wire.ts';
 import { until } from '../util/until.ts';
 import { codeOf, type SavedAdmin } from './admin.ts';
 import { Group, HOSTS, type Host } from './group.ts';

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { AgentStatus } from '../../src/agent/admin-wire.ts';
+import type { AgentStatus } from '../../src/agent/admin/status-wire.ts';
 import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { countsOn, GUEST, PAGES, qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';

@@ -5,7 +5,7 @@ import { holdAdmissions } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpNode } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { prepareRejoin } from '../admin-recovery.ts';
+import { prepareRejoin } from '../admin/recovery.ts';
 import { type AgentParts, type RunningAgent, runAgent } from '../agent.ts';
 import type { AgentConfig } from '../config.ts';
 import { ProgramRun } from './program-run.ts';

@@ -1,7 +1,7 @@
 /** Logs what operators ask of a VM, and why a request was refused. */
 import type { Logger } from 'pino';
 import { DwcpError } from '../../util/errors.ts';
-import type { AdminMethods } from '../admin-methods.ts';
+import type { AdminMethods } from '../admin/methods.ts';
 
 /** The admin methods that change a VM, each with the end of "the VM was ...". */
 const ACTIONS: Readonly<Record<string, string>> = {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { AgentStatus } from '../../agent/admin-wire.ts';
+import type { AgentStatus } from '../../agent/admin/status-wire.ts';
 import type { Health } from '../../agent/health.ts';
 import type { ContentCacheCounters, GroupView, PeerStatus, Problem } from '../../api.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';

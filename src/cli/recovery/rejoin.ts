@@ -1,6 +1,6 @@
 /** `dwcp host rejoin`, whether the agent runs, is stopped, or is restarted over and over. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { prepareRejoin } from '../../agent/admin-recovery.ts';
+import { prepareRejoin } from '../../agent/admin/recovery.ts';
 import { configFileOf } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';

@@ -3,7 +3,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, openSync, readlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AgentStatus } from '../../agent/admin-wire.ts';
+import type { AgentStatus } from '../../agent/admin/status-wire.ts';
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AdminClient } from '../../../src/agent/admin-client.ts';
+import type { AdminClient } from '../../../src/agent/admin/client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';

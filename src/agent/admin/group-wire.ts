@@ -3,12 +3,12 @@
  * messages.
  */
 import type { dwcp } from '#wire';
-import { recordFromWire, recordToWire } from '../actors/sync/record-wire.ts';
-import type { GroupChange, GroupMember } from '../api.ts';
-import type { GroupConsensus } from '../ports/group/group.ts';
-import type { ClusterView } from '../ports/group/ownership.ts';
-import { DwcpError } from '../util/errors.ts';
-import type { Health } from './health.ts';
+import { recordFromWire, recordToWire } from '../../actors/sync/record-wire.ts';
+import type { GroupChange, GroupMember } from '../../api.ts';
+import type { GroupConsensus } from '../../ports/group/group.ts';
+import type { ClusterView } from '../../ports/group/ownership.ts';
+import { DwcpError } from '../../util/errors.ts';
+import type { Health } from '../health.ts';
 
 export function membersToWire(members: readonly GroupMember[]): {
   members: dwcp.IAdminGroupMember[];

@@ -6,12 +6,14 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Subject } from 'rxjs';
 import { z } from 'zod';
 import { dwcp } from '#wire';
-import { adminChannels } from '../actors/assembly/admin-channel.ts';
-import { checked } from '../actors/schemas.ts';
-import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../api.ts';
-import { DwcpError } from '../util/errors.ts';
-import { operatorName } from '../util/input/name.ts';
-import { type AdminMethods, adminMethods } from './admin-methods.ts';
+import { adminChannels } from '../../actors/assembly/admin-channel.ts';
+import { checked } from '../../actors/schemas.ts';
+import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../../api.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { operatorName } from '../../util/input/name.ts';
+import { moveCheckToWire } from './check-wire.ts';
+import { type FollowedMigration, followCutover } from './follow-cutover.ts';
+import { type AdminMethods, adminMethods } from './methods.ts';
 import {
   guestFromWire,
   migrateOptionsFromWire,
@@ -19,9 +21,7 @@ import {
   progressToWire,
   receiptFromWire,
   receiptToWire,
-} from './admin-wire.ts';
-import { moveCheckToWire } from './check-wire.ts';
-import { type FollowedMigration, followCutover } from './follow-cutover.ts';
+} from './status-wire.ts';
 
 const METHODS = [
   ...(['listGuests', 'checkMove', 'cancel', 'limitMigration', 'migrate', 'cutover'] as const),

@@ -16,12 +16,13 @@ import type {
   PeerStatus,
   Problem,
   VmOwner,
-} from '../api.ts';
-import { LINK_MODES, type LinkMode } from '../ports/link-mode.ts';
-import type { DirtyTrackingBackend } from '../ports/memory.ts';
-import type { BulkRdmaCounters } from '../ports/rdma.ts';
-import type { PageClasses } from '../ports/transport.ts';
-import { verdictOf } from '../protocols/migration/verdict.ts';
+} from '../../api.ts';
+import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
+import type { DirtyTrackingBackend } from '../../ports/memory.ts';
+import type { BulkRdmaCounters } from '../../ports/rdma.ts';
+import type { PageClasses } from '../../ports/transport.ts';
+import { verdictOf } from '../../protocols/migration/verdict.ts';
+import type { Health } from '../health.ts';
 import {
   clusterFromWire,
   clusterToWire,
@@ -29,8 +30,7 @@ import {
   consensusToWire,
   healthFromWire,
   healthToWire,
-} from './admin-group.ts';
-import type { Health } from './health.ts';
+} from './group-wire.ts';
 
 /** The response of the `Status` call. */
 export interface AgentStatus {

@@ -1,14 +1,14 @@
 /** The admin service's method for recovery. Requests and answers travel as JSON. */
 import { z } from 'zod';
-import { REJOIN_KEY } from '../actors/consensus/owner-records.ts';
-import type { DwcpNode } from '../api.ts';
-import type { ClusterRecovery } from '../ports/recovery.ts';
-import { lockDataDirectory } from '../storage/data-directory-lock.ts';
-import { forgetCluster } from '../storage/forget-cluster.ts';
-import { NodeDisk } from '../storage/node-disk.ts';
-import { DwcpError } from '../util/errors.ts';
-import { readJson } from '../util/input/json.ts';
-import { promised } from '../util/promised.ts';
+import { REJOIN_KEY } from '../../actors/consensus/owner-records.ts';
+import type { DwcpNode } from '../../api.ts';
+import type { ClusterRecovery } from '../../ports/recovery.ts';
+import { lockDataDirectory } from '../../storage/data-directory-lock.ts';
+import { forgetCluster } from '../../storage/forget-cluster.ts';
+import { NodeDisk } from '../../storage/node-disk.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import { promised } from '../../util/promised.ts';
 
 export type RecoveryOrder =
   | { readonly type: 'recover'; readonly isDryRun: boolean }

@@ -2,10 +2,10 @@
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { ChannelCredentials, ServerCredentials } from '@grpc/grpc-js';
-import type { NodeIdentity } from '../identity/authority.ts';
-import type { Credentials } from '../identity/credentials.ts';
-import { nodeIdOf } from '../identity/node-id.ts';
-import { DwcpError } from '../util/errors.ts';
+import type { NodeIdentity } from '../../identity/authority.ts';
+import type { Credentials } from '../../identity/credentials.ts';
+import { nodeIdOf } from '../../identity/node-id.ts';
+import { DwcpError } from '../../util/errors.ts';
 
 export class AdminTls extends ServerCredentials {
   constructor(credentials: Credentials) {

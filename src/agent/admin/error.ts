@@ -3,7 +3,7 @@
  * and hint.
  */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
-import { DwcpError, type ErrorCode } from '../util/errors.ts';
+import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 
 const KEY = 'dwcp-error-bin';
 /** An error travels in HTTP/2 headers, which hold 64 KiB in all. These bounds leave room for the encoding. */

@@ -1,6 +1,6 @@
 /** Converts between a dry run's result and the admin service's message. */
 import type { dwcp } from '#wire';
-import type { MoveCheck } from '../api.ts';
+import type { MoveCheck } from '../../api.ts';
 
 export function moveCheckToWire(check: MoveCheck): dwcp.AdminMoveCheck.$Properties {
   return {

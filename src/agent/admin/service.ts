@@ -13,27 +13,25 @@ import {
 } from '@grpc/grpc-js';
 import type { Logger } from 'pino';
 import type { dwcp } from '#wire';
-import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../api.ts';
-import { libvirtGuest } from '../hypervisors/libvirt-guest.ts';
-import type { Credentials } from '../identity/credentials.ts';
-import { nodeIdOf } from '../identity/node-id.ts';
-import { bestTracking } from '../native.ts';
-import type { HostPort } from '../ports/transport.ts';
-import { assert } from '../util/assert.ts';
-import { DwcpError } from '../util/errors.ts';
-import { formatAddress } from '../util/input/address.ts';
-import { backupHandlers } from './admin-backup.ts';
-import { toGrpcFailure } from './admin-error.ts';
-import { changeFromWire, membersToWire } from './admin-group.ts';
-import { type AdminMethods, adminMethods } from './admin-methods.ts';
-import { answerRecovery, type RecoveryService } from './admin-recovery.ts';
-import { AdminTls } from './admin-tls.ts';
-import { migrationToWire, progressToWire, receiptToWire, statusToWire } from './admin-wire.ts';
+import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../../api.ts';
+import { libvirtGuest } from '../../hypervisors/libvirt-guest.ts';
+import type { Credentials } from '../../identity/credentials.ts';
+import { nodeIdOf } from '../../identity/node-id.ts';
+import { bestTracking } from '../../native.ts';
+import type { HostPort } from '../../ports/transport.ts';
+import { assert } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { formatAddress } from '../../util/input/address.ts';
+import { healthOf } from '../health.ts';
+import { clusterVms, collectReports } from '../inventory.ts';
+import { type RequestLog, requestLog } from '../log/requests.ts';
+import { answerRollout } from '../rollout/wire.ts';
+import { backupHandlers } from './backup.ts';
+import { toGrpcFailure } from './error.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
 import { Migrations } from './forwarding.ts';
-import { healthOf } from './health.ts';
-import { clusterVms, collectReports } from './inventory.ts';
-import { type RequestLog, requestLog } from './log/requests.ts';
+import { changeFromWire, membersToWire } from './group-wire.ts';
+import { type AdminMethods, adminMethods } from './methods.ts';
 import {
   forecastToWire,
   goalFromWire,
@@ -43,7 +41,9 @@ import {
   specFromWire,
   verdictToWire,
 } from './plan-wire.ts';
-import { answerRollout } from './rollout/wire.ts';
+import { answerRecovery, type RecoveryService } from './recovery.ts';
+import { migrationToWire, progressToWire, receiptToWire, statusToWire } from './status-wire.ts';
+import { AdminTls } from './tls.ts';
 
 /**
  * The command of an older release sends a backup as one request. And an oversized VM definition so

@@ -1,6 +1,6 @@
 /**
  * Carries a backup file between the command and the agent in parts. As one message, a large file
- * would hold up the agent's event loop. Older releases know only that way, in `admin-recovery.ts`.
+ * would hold up the agent's event loop. Older releases know only that way, in `recovery.ts`.
  */
 import { Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
@@ -14,10 +14,10 @@ import type {
   UntypedServiceImplementation,
 } from '@grpc/grpc-js';
 import type { dwcp } from '#wire';
-import type { Backup, ClusterRecovery, RestoreReport } from '../ports/recovery.ts';
-import { DwcpError } from '../util/errors.ts';
-import { toGrpcFailure } from './admin-error.ts';
-import { adminMethods } from './admin-methods.ts';
+import type { Backup, ClusterRecovery, RestoreReport } from '../../ports/recovery.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { toGrpcFailure } from './error.ts';
+import { adminMethods } from './methods.ts';
 
 type Part = dwcp.IAdminBackupPart;
 type BackupCall = ServerWritableStream<object, Part>;

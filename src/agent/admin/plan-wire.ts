@@ -1,6 +1,6 @@
 /** Converts placement plans between the node's types and the admin service's messages. */
 import type { dwcp } from '#wire';
-import { groupMoveSchema } from '../actors/placement/schemas.ts';
+import { groupMoveSchema } from '../../actors/placement/schemas.ts';
 import type {
   GroupMoves,
   HostRefusal,
@@ -15,9 +15,9 @@ import type {
   PlannedMove,
   StayingVm,
   VmRules,
-} from '../ports/placement.ts';
-import type { VmSpec } from '../ports/vms.ts';
-import { DwcpError } from '../util/errors.ts';
+} from '../../ports/placement.ts';
+import type { VmSpec } from '../../ports/vms.ts';
+import { DwcpError } from '../../util/errors.ts';
 
 export function goalToWire(goal: PlanGoal): dwcp.AdminPlanGoal.$Properties {
   const { withinMs = 0, assumedBytesPerSec = 0, usesReserve = false } = goal;

@@ -17,9 +17,9 @@ import type {
   MigrationReceipt,
   MigrationStatus,
   MoveCheck,
-} from '../api.ts';
-import type { NodeIdentity } from '../identity/authority.ts';
-import type { DefinedDomain, DomainOptions } from '../ports/domains.ts';
+} from '../../api.ts';
+import type { NodeIdentity } from '../../identity/authority.ts';
+import type { DefinedDomain, DomainOptions } from '../../ports/domains.ts';
 import type {
   GroupMoves,
   HostVerdict,
@@ -27,19 +27,27 @@ import type {
   Plan,
   PlanGoal,
   VmRules,
-} from '../ports/placement.ts';
-import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
-import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
-import type { HostPort } from '../ports/transport.ts';
-import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
-import type { DefinedVm, VmSpec } from '../ports/vms.ts';
-import { formatAddress } from '../util/input/address.ts';
-import { downloadBackup, uploadBackup } from './admin-backup.ts';
-import { fromGrpcError } from './admin-error.ts';
-import { membersFromWire } from './admin-group.ts';
-import { type AdminMethod, adminMethods, type MessageClass } from './admin-methods.ts';
-import type { RecoveryAnswer, RecoveryOrder } from './admin-recovery.ts';
-import { clientCredentials } from './admin-tls.ts';
+} from '../../ports/placement.ts';
+import type { FlagStatus, RolloutOrder } from '../../ports/rollout.ts';
+import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts';
+import type { HostPort } from '../../ports/transport.ts';
+import { PROGRESS_MS_MAX } from '../../ports/vmm/progress.ts';
+import type { DefinedVm, VmSpec } from '../../ports/vms.ts';
+import { formatAddress } from '../../util/input/address.ts';
+import type { ClusterVm } from '../inventory.ts';
+import { downloadBackup, uploadBackup } from './backup.ts';
+import { moveCheckFromWire } from './check-wire.ts';
+import { fromGrpcError } from './error.ts';
+import { membersFromWire } from './group-wire.ts';
+import { type AdminMethod, adminMethods, type MessageClass } from './methods.ts';
+import {
+  forecastFromWire,
+  goalToWire,
+  movesFromWire,
+  planFromWire,
+  verdictFromWire,
+} from './plan-wire.ts';
+import type { RecoveryAnswer, RecoveryOrder } from './recovery.ts';
 import {
   type AgentStatus,
   guestFromWire,
@@ -48,16 +56,8 @@ import {
   progressFromWire,
   receiptFromWire,
   statusFromWire,
-} from './admin-wire.ts';
-import { moveCheckFromWire } from './check-wire.ts';
-import type { ClusterVm } from './inventory.ts';
-import {
-  forecastFromWire,
-  goalToWire,
-  movesFromWire,
-  planFromWire,
-  verdictFromWire,
-} from './plan-wire.ts';
+} from './status-wire.ts';
+import { clientCredentials } from './tls.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
 const PROBE_EVERY_MS = 10_000;
