@@ -1,6 +1,6 @@
 /** Agents as processes, for the benchmarks that migrate VMs between them. */
 import type { AdminClient } from '../src/agent/admin/client.ts';
-import type { DemoCluster, DemoClusterOptions } from '../src/cli/demo/cluster.ts';
+import type { DemoCluster, DemoClusterOptions } from '../src/lab/cluster.ts';
 import { assert } from '../src/util/assert.ts';
 import { until } from './until.ts';
 

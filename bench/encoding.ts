@@ -5,6 +5,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { cleanedUp } from '../src/lab/interruption.ts';
 import {
   type EncodedSample,
   encodeSample,
@@ -17,7 +18,6 @@ import { formatBytes, parseBytes } from '../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from './document.ts';
 import { type Corpus, corpora, sampled } from './encoding-corpora.ts';
 import { benchDocument, formatFigure, sideResult } from './harness.ts';
-import { cleanedUp } from './interruption.ts';
 import { type ImageKind, memoryImage } from './memory-images.ts';
 import { killVms } from './migration/vm-folder.ts';
 import { chosen } from './settings.ts';

@@ -4,9 +4,7 @@
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { cpus, release } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { currentCommit } from '../src/cli/commit.ts';
+import { currentCommit } from '../src/system/commit.ts';
 import { assert } from '../src/util/assert.ts';
 import type {
   BenchDocument,
@@ -19,9 +17,6 @@ import type {
   Target,
 } from './document.ts';
 import { assertAboveFloor, pairwise, summarize } from './statistics.ts';
-
-/** The checkout's root, two levels above `dist/bench`. */
-export const checkout: string = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
 export interface Contender {
   readonly name: string;

@@ -8,9 +8,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { StartNodeOptions } from '../src/api.ts';
-import { freePorts } from '../src/cli/demo/free-ports.ts';
 import { createAuthority, issueNode } from '../src/identity/authority.ts';
 import { saveNode } from '../src/identity/files.ts';
+import { freePorts } from '../src/lab/free-ports.ts';
 import { assert } from '../src/util/assert.ts';
 
 export class NodeProcesses<Order extends Serializable, Answer> {

@@ -5,9 +5,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { z } from 'zod';
+import { checkout } from '../src/lab/checkout.ts';
 import { assert } from '../src/util/assert.ts';
 import { DwcpError } from '../src/util/errors.ts';
-import { checkout } from './harness.ts';
 
 export interface RdmaEnd {
   readonly device: string;

@@ -27,7 +27,8 @@ await build({
   format: 'esm',
   platform: 'node',
   packages: 'external',
-  external: ['#wire', './dist/bench/*', './dist/sim/*'],
+  // Only the commands that bin/dwcp.js runs from the modules need these directories.
+  external: ['#wire', './dist/bench/*', './dist/sim/*', './dist/src/lab/*'],
   plugins: [
     { name: 'locations', setup: ({ onLoad }) => onLoad({ filter: /\.js$/ }, keepLocation) },
   ],

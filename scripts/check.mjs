@@ -28,7 +28,7 @@ function check(name, command, args) {
 }
 
 function cppFiles() {
-  return ['native', 'bench']
+  return ['native', 'bench', 'src']
     .filter((folder) => existsSync(join(root, folder)))
     .flatMap((folder) =>
       readdirSync(join(root, folder), { recursive: true }).map((name) => join(folder, name)),

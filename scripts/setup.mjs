@@ -212,7 +212,7 @@ function setUpBenches() {
     'build/peers/landing',
     buildPeers,
   );
-  step('lab link', ['bench/lab/link'], 'build/lab/wan-link', buildLab);
+  step('lab link', ['src/lab/wan/link'], 'build/lab/wan-link', buildLab);
   const channels = 'bench/rdma/channel_bench.cc';
   step('rdma bench', [channels, 'native/rdma'], 'build/rdma/channel-bench', () =>
     buildVerbs(channels, 'build/rdma/channel-bench'),
@@ -266,9 +266,9 @@ function buildPeers() {
 /** Builds the WAN emulator that links two network namespaces. */
 function buildLab() {
   mkdirSync(join(root, 'build/lab'), { recursive: true });
-  const sources = readdirSync(join(root, 'bench/lab/link'))
+  const sources = readdirSync(join(root, 'src/lab/wan/link'))
     .filter((name) => name.endsWith('.cc'))
-    .map((name) => join('bench/lab/link', name));
+    .map((name) => join('src/lab/wan/link', name));
   const flags = ['-std=c++17', '-O2', '-Wall', '-Wextra', '-Werror', '-pthread'];
   run('g++', [...flags, ...sources, '-o', 'build/lab/wan-link']);
 }

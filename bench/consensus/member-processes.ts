@@ -5,8 +5,8 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePorts } from '../../src/cli/demo/free-ports.ts';
 import { createAuthority, issueNode, type NodeIdentity } from '../../src/identity/authority.ts';
+import { freePorts } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 
 export interface MemberPlan {

@@ -6,11 +6,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
 import { PBFT_TIMING } from '../../src/protocols/pbft/limits.ts';
 import type { Bench, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { chosen } from '../settings.ts';
 import { atLeast, atMost, pairwise } from '../statistics.ts';
 import { AgreementGroup, type Loaded } from './agreement-group.ts';

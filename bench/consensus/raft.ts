@@ -7,6 +7,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type {
@@ -19,7 +20,6 @@ import type {
   Target,
 } from '../document.ts';
 import { benchDocument } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { EtcdGroup } from '../peers/etcd.ts';
 import { atLeast, atMost } from '../statistics.ts';
 import { commitFloor } from './floor.ts';

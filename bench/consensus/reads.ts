@@ -6,10 +6,10 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { ReadGuarantee } from '../../src/protocols/raft/types.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { EtcdGroup } from '../peers/etcd.ts';
 import type { LoadFigures } from './kv/load.ts';
 import { allKeys } from './kv/load.ts';

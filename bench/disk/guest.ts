@@ -1,10 +1,10 @@
 /** The VM of `bench disk-migration`, and the measurement of its migrations on the source host. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { rawDiskArguments } from '../../src/cli/demo/demo-disk.ts';
-import type { LinuxGuest } from '../../src/cli/demo/linux-guest.ts';
+import { rawDiskArguments } from '../../src/lab/demo-disk.ts';
+import type { LinuxGuest } from '../../src/lab/linux-guest.ts';
+import type { Wan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
-import type { Wan } from '../lab/wan.ts';
 import type { WriteSpan, WriteWatch } from './write-watch.ts';
 
 export type Arm = 'ours' | 'libvirt' | 'tuned';

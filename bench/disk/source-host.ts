@@ -2,7 +2,7 @@
  * One run of `bench disk-migration`, as a process on the source host. Prints the measurements as
  * JSON.
  */
-import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { startDemoCluster } from '../../src/lab/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, onTwoHosts } from '../cluster.ts';
 import { cached, cacheOf } from '../wan/migration-run.ts';

@@ -2,7 +2,7 @@
  * Collects the guest's own reports of its disk writes. The guest's clock stops while the VM is
  * paused, so the gaps exclude the downtime.
  */
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 
 /** About a tenth of a second of the guest's work. */
 export interface WriteSpan {

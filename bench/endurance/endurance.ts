@@ -2,14 +2,14 @@
  * A leak test: three agents that are never restarted migrate a VM in a circle, and their resource
  * use must not grow.
  */
-import { Carousel } from '../../src/cli/demo/carousel.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { Carousel } from '../../src/lab/carousel.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { accept } from '../../src/util/input/form.ts';
 import { real } from '../../src/util/input/number.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { chosen } from '../settings.ts';
 import { atMost } from '../statistics.ts';
 import { growthOf, RESOURCES } from './growth.ts';

@@ -3,7 +3,7 @@
  * migrated.
  */
 import type { AdminClient } from '../../src/agent/admin/client.ts';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';

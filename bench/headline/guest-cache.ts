@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { cleanedUp } from '../interruption.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { SavedVm } from '../migration/qemu-vm.ts';
 
 /**

@@ -1,7 +1,8 @@
 /** `dwcp bench headline`: the README's figures, from one run in which dwcp and QEMU take turns. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
+import { checkout } from '../../src/lab/checkout.ts';
+import { linuxMachine } from '../../src/lab/linux-guest.ts';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -9,7 +10,7 @@ import { accept, type Form, listOf } from '../../src/util/input/form.ts';
 import { amount, whole, word } from '../../src/util/input/number.ts';
 import { parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
-import { benchDocument, checkout } from '../harness.ts';
+import { benchDocument } from '../harness.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
 import { onShapedLink } from '../migration/namespaces.ts';
 import { inVmFolder } from '../migration/vm-folder.ts';

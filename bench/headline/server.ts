@@ -4,8 +4,8 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { demoQemu, runScript } from '../../src/cli/demo/linux-guest.ts';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { demoQemu, runScript } from '../../src/lab/linux-guest.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { assert } from '../../src/util/assert.ts';
 import {
   killVm,

@@ -1,12 +1,12 @@
 /** `bench lab`: the emulated link's top rate and CPU cost, and a check of each profile against measurements. */
 import { z } from 'zod';
+import { link, PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
+import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
 import { atLeast } from '../statistics.ts';
 import { lies, type MeasureEffort, measureLink, run, withServer } from './measure.ts';
-import { link, PROFILES, type WanProfile } from './profiles.ts';
-import { type Wan, withWan } from './wan.ts';
 
 interface Plan {
   readonly repetitions: number;

@@ -3,11 +3,11 @@ import { execFile, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { z } from 'zod';
+import type { WanShape } from '../../src/lab/wan/profiles.ts';
+import type { Wan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { median } from '../statistics.ts';
-import type { WanShape } from './profiles.ts';
-import type { Wan } from './wan.ts';
 
 export interface MeasuredLink {
   readonly roundTripMs: number;

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { createAuthority } from '../../src/identity/authority.ts';
-import type { WanProfile } from '../lab/profiles.ts';
+import type { WanProfile } from '../../src/lab/wan/profiles.ts';
 import { serialFile, serialPath } from './cluster/domains.ts';
 import { LOCAL_IMAGES } from './cluster/host.ts';
 import { type LibvirtCluster, withLibvirtCluster } from './cluster/lab.ts';

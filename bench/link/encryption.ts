@@ -5,6 +5,8 @@
  */
 import { execFileSync } from 'node:child_process';
 import { cpus } from 'node:os';
+import { PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
+import { withWan } from '../../src/lab/wan/wan.ts';
 import { settingsOf } from '../../src/protocols/link/mode-settings.ts';
 import { assert } from '../../src/util/assert.ts';
 import { formatBytes } from '../../src/util/units.ts';
@@ -16,8 +18,6 @@ import type {
   PeerResult,
 } from '../document.ts';
 import { benchDocument, measureCase } from '../harness.ts';
-import { PROFILES, type WanProfile } from '../lab/profiles.ts';
-import { withWan } from '../lab/wan.ts';
 import { atLeast, median } from '../statistics.ts';
 import { runOurs, type Shape } from './transport-runs.ts';
 

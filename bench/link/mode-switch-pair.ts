@@ -5,10 +5,10 @@ import type { LinkModeStatus } from '../../src/actors/link/reports.ts';
 import type { ModeRules } from '../../src/actors/link/spawn.ts';
 import type { LinkMode, LinkModeChange } from '../../src/api.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
+import type { Wan } from '../../src/lab/wan/wan.ts';
 import type { BulkLinkCounters } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
-import { cleanedUp } from '../interruption.ts';
-import type { Wan } from '../lab/wan.ts';
 import type { ModeEndOrder, ModeEndPlan, ModeEndReport } from './mode-switch-end.ts';
 
 export interface PairSettings {

@@ -3,13 +3,14 @@
  * runs over loopback and, as root, over the lab's `wan`. Bytes are counted at the receiver, and passes follow each
  * other without a gap. Forced changes are timed on both paths, and detection only on the `wan`.
  */
+
+import { cleanedUp } from '../../src/lab/interruption.ts';
+import { startWan, type Wan } from '../../src/lab/wan/wan.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-judge.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchDocument, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
-import { startWan, type Wan } from '../lab/wan.ts';
 import { atMost, median } from '../statistics.ts';
 import { EFFECTIVE_WITHIN_MS, ModePair, type SwitchSample, WITHIN_MS } from './mode-switch-pair.ts';
 

@@ -3,11 +3,11 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { checkout } from '../../src/lab/checkout.ts';
+import type { Wan } from '../../src/lab/wan/wan.ts';
 import type { CongestionControl } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { checkout } from '../harness.ts';
-import type { Wan } from '../lab/wan.ts';
 import { CONGESTION_CONTROL } from './congestion-control.ts';
 import type { EndPlan, EndReport } from './transport-end.ts';
 

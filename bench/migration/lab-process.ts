@@ -6,9 +6,9 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { stderrTail } from '../../src/hypervisors/vmm/launch.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { cleanedUp } from '../interruption.ts';
 
 /** The outcome of one migration by the contender with index `contender`. */
 export type RunReport<Move> =

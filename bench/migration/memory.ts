@@ -1,10 +1,10 @@
 /** One move of a memory guest between two agents that are processes of their own. */
 import { join } from 'node:path';
 import type { MigrationReceipt } from '../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, removeVm } from '../cluster.ts';
-import { cleanedUp } from '../interruption.ts';
 import { GuestProbe } from './probe.ts';
 
 export interface MemoryCell {

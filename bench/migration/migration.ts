@@ -2,7 +2,7 @@
  * Live migration between two agents, each a process of its own. Downtime is the pause that the guest's
  * own workload saw; a run whose guest did not get the write rate it was asked for does not count.
  */
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { GUEST_KINDS } from '../../src/ports/guest-kinds.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept, listOf } from '../../src/util/input/form.ts';

@@ -1,7 +1,7 @@
 /** Two network namespaces on this machine, joined by a rate-limited veth pair. */
 import { execFileSync } from 'node:child_process';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { cleanedUp } from '../interruption.ts';
 
 export interface TwoHosts {
   /** The names of the network namespaces. */

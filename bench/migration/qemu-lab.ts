@@ -1,7 +1,7 @@
-import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { startDemoCluster } from '../../src/lab/cluster.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
-import { cleanedUp } from '../interruption.ts';
 import { type Rounds, runRounds, serveLabProcess } from './lab-process.ts';
 import { multifd, ONE_STREAM, type QemuTuning } from './qemu-alone.ts';
 import { DOWNTIME_LIMIT_MS, moveByAgents, moveByQemu, type VmHosts } from './qemu-run.ts';

@@ -6,8 +6,8 @@ import type {
   MigrationProgress,
   MigrationReceipt,
 } from '../../src/api.ts';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
-import { freePort } from '../../src/cli/demo/free-ports.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
+import { freePort } from '../../src/lab/free-ports.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { HOLD_INTERVAL_MS } from '../../src/ports/move.ts';
 import { assert } from '../../src/util/assert.ts';

@@ -3,8 +3,6 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type LinuxGuestOptions, linuxGuest } from '../../src/cli/demo/linux-guest.ts';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { kill, readStartTicks } from '../../src/hypervisors/process-fence.ts';
 import { OwnRam, type OwnRamUse } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
@@ -15,6 +13,8 @@ import {
   type RunningQemu,
 } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
+import { type LinuxGuestOptions, linuxGuest } from '../../src/lab/linux-guest.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { isOver } from '../../src/protocols/vmm/status.ts';

@@ -1,7 +1,7 @@
 /** The child process of `bench resume`: runs agents on the lab's two hosts and injects the faults. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationReceipt } from '../../src/api.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, onTwoHosts, removeVm } from '../cluster.ts';
 import { until } from '../until.ts';

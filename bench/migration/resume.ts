@@ -5,13 +5,13 @@
  */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { cleanedUp } from '../../src/lab/interruption.ts';
+import { link } from '../../src/lab/wan/profiles.ts';
+import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, formatFigure } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
-import { link } from '../lab/profiles.ts';
-import { type Wan, withWan } from '../lab/wan.ts';
 import { atMost, summarize } from '../statistics.ts';
 import type {
   Accident,

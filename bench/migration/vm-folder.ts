@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { killIfAlive } from '../cluster.ts';
-import { cleanedUp } from '../interruption.ts';
 
 /** VMs outlive their parent, so the benchmark's VMs are found by the folder on their command line. */
 export function killVms(folder: string): void {

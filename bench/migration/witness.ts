@@ -1,7 +1,7 @@
 /** Watches a guest from outside the hypervisor, so that dwcp and QEMU are judged by the same clock and checks. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { until } from '../until.ts';
 
 export interface Testimony {

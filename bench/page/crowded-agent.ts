@@ -1,12 +1,24 @@
-/** Runs `dwcp agent` with the fake hosts and VMs of `crowd.ts` added. */
-import { Command } from 'commander';
-import { addAgentCommand } from '../../src/cli/commands/agent.ts';
+/** Takes the place of `dwcp agent --json`, with the fake hosts and VMs of `crowd.ts` added. */
+import { parseArgs } from 'node:util';
+import { launchAgent } from '../../src/agent/life/launch.ts';
 import * as library from '../../src/index.ts';
+import { assert } from '../../src/util/assert.ts';
 import { addCrowd } from './crowd.ts';
 
-const program = new Command();
-addAgentCommand(program, async () => ({
-  ...library,
-  startNode: async (options) => addCrowd(await library.startNode(options)),
-}));
-await program.parseAsync();
+const { config } = parseArgs({
+  options: { config: { type: 'string' }, json: { type: 'boolean' } },
+  allowPositionals: true,
+}).values;
+assert(config !== undefined, 'the demo cluster names a configuration file');
+
+await launchAgent(
+  { config, manageProcess: true },
+  {
+    load: async () => ({
+      ...library,
+      startNode: async (options) => addCrowd(await library.startNode(options)),
+    }),
+    logFormat: 'json',
+    onReady: (fields) => console.log(JSON.stringify({ type: 'ready', ...fields })),
+  },
+);

@@ -1,8 +1,9 @@
 /** Benchmarks the web UI and the replay viewer at scale. All fake data comes from `crowd.ts`. */
+
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench } from '../document.ts';
 import { benchDocument } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { Browser, hasBrowser } from './browser.ts';
 import { delayCase, memoryCase } from './deaf-readers.ts';
 import { paintingCases } from './painting.ts';

@@ -10,10 +10,10 @@ import {
   recordTimeline,
   timelineHtml,
 } from '../../sim/tools.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { sideResult } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { atMost, quantile } from '../statistics.ts';
 import type { Browser } from './browser.ts';
 

@@ -3,10 +3,10 @@
  * web UI and lists the fake hosts and VMs.
  */
 import { fileURLToPath } from 'node:url';
-import { Carousel } from '../../src/cli/demo/carousel.ts';
-import { startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { Carousel } from '../../src/lab/carousel.ts';
+import { startDemoCluster } from '../../src/lab/cluster.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
-import { cleanedUp } from '../interruption.ts';
 import { STIR } from './crowd.ts';
 
 const CROWDED_AGENT = fileURLToPath(new URL('./crowded-agent.js', import.meta.url));

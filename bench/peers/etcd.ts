@@ -8,12 +8,12 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { freePorts } from '../../src/cli/demo/free-ports.ts';
+import { checkout } from '../../src/lab/checkout.ts';
+import { freePorts } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { KvClient } from '../consensus/kv/client.ts';
 import { allKeys, operationOf } from '../consensus/kv/load.ts';
-import { checkout } from '../harness.ts';
 
 const MEMBERS = 3;
 const READY_WITHIN_MS = 30_000;

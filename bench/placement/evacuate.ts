@@ -5,13 +5,13 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { cleanedUp } from '../../src/lab/interruption.ts';
+import { link } from '../../src/lab/wan/profiles.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { accept } from '../../src/util/input/form.ts';
 import { amount, whole } from '../../src/util/input/number.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
-import { link } from '../lab/profiles.ts';
 import { chosen } from '../settings.ts';
 import type { Course, Report } from './evacuation/operator.ts';
 import { withStar } from './evacuation/star.ts';

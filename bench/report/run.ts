@@ -7,9 +7,10 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
-import { currentCommit } from '../../src/cli/commit.ts';
+import { checkout } from '../../src/lab/checkout.ts';
+import { currentCommit } from '../../src/system/commit.ts';
 import type { BenchRunOptions } from '../document.ts';
-import { checkout, machineFacts } from '../harness.ts';
+import { machineFacts } from '../harness.ts';
 import { parseOutput, type Report, type Section } from './document.ts';
 import type { Entry } from './groups.ts';
 

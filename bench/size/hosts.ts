@@ -6,15 +6,15 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import type { AdminClient } from '../../src/agent/admin/client.ts';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
-import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
+import { freePort } from '../../src/lab/free-ports.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked } from '../cluster.ts';
 import type { BenchResult, Target } from '../document.ts';
 import { sideResult } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { atMost } from '../statistics.ts';
 import type { LoopReport } from './watched-agent.ts';
 

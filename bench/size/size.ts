@@ -2,11 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
+import { demoQemu } from '../../src/lab/linux-guest.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench, BenchResult } from '../document.ts';
 import { benchDocument } from '../harness.ts';
-import { cleanedUp } from '../interruption.ts';
 import { chosen } from '../settings.ts';
 import { measureDisk, measureFullRam, measureSparseRam } from './large-vms.ts';
 import { measureDomains } from './many-domains.ts';

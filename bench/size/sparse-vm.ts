@@ -5,13 +5,13 @@
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { closeSync, fsyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { runScript } from '../../src/cli/demo/linux-guest.ts';
 import { ramAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
+import { runScript } from '../../src/lab/linux-guest.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { undisturbed, withWarmMemory } from '../headline/warm-memory.ts';
-import { cleanedUp } from '../interruption.ts';
 import { ONE_STREAM } from '../migration/qemu-alone.ts';
 import {
   DOWNTIME_LIMIT_MS,

@@ -5,9 +5,9 @@
  * the frames that the guest and QEMU send after the migration.
  */
 import { execFileSync } from 'node:child_process';
+import { cleanedUp } from '../../src/lab/interruption.ts';
+import type { Wan } from '../../src/lab/wan/wan.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { cleanedUp } from '../interruption.ts';
-import type { Wan } from '../lab/wan.ts';
 
 export interface GuestLan {
   /** A command prefix that runs the command on the client's host. */

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type DemoCluster, startDemoCluster } from '../../src/cli/demo/cluster.ts';
+import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';

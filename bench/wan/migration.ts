@@ -1,4 +1,6 @@
-import { linuxMachine } from '../../src/cli/demo/linux-guest.ts';
+import { linuxMachine } from '../../src/lab/linux-guest.ts';
+import { PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
+import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
@@ -11,8 +13,6 @@ import type {
   Target,
 } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
-import { PROFILES, type WanProfile } from '../lab/profiles.ts';
-import { type Wan, withWan } from '../lab/wan.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
 import { inVmFolder } from '../migration/vm-folder.ts';
 import { chosen } from '../settings.ts';

@@ -4,8 +4,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before } from 'node:test';
-import { freePort } from '../../src/cli/demo/free-ports.ts';
 import { createAuthority, issueNode, type NodeIdentity } from '../../src/identity/authority.ts';
+import { freePort } from '../../src/lab/free-ports.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 
 export interface Place {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 
-const MODULE = new URL('../../bench/interruption.js', import.meta.url);
+const MODULE = new URL('../../src/lab/interruption.js', import.meta.url);
 
 for (const [moment, cleanUp, work] of [
   ['makes the work fail', '', 'await interrupt(); throw new Error();'],

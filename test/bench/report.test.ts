@@ -7,8 +7,8 @@ import { parseOutput, parseReport, type Report } from '../../bench/report/docume
 import { entriesOf } from '../../bench/report/groups.ts';
 import { reportHtml } from '../../bench/report/html.ts';
 import { runReport } from '../../bench/report/run.ts';
-import { reportText } from '../../bench/report/text.ts';
 import { atLeast, pairwise } from '../../bench/statistics.ts';
+import { reportText } from '../../src/cli/bench/report-text.ts';
 
 function reportOf(samples: readonly number[], higherIsBetter = true): Report {
   const peers = [pairwise('iperf3', samples, samples)];

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { chooseAccelerator, type RequestedAccelerator } from '../../src/cli/demo/accelerator.ts';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
+import { chooseAccelerator, type RequestedAccelerator } from '../../src/lab/accelerator.ts';
 
 const MACHINES = {
   hardware: { firmware: async () => null, linux: async () => null },

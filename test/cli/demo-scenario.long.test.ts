@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { GuestStatus } from '../../src/api.ts';
-import type { DemoClient } from '../../src/cli/demo/cluster.ts';
 import { type DemoOptions, runDemo } from '../../src/cli/demo/scenario.ts';
+import type { DemoClient } from '../../src/lab/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { FakeNode } from '../agent/fake-node.ts';
 import { RECEIPT } from '../agent/samples.ts';

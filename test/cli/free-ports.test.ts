@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
-import { freePorts } from '../../src/cli/demo/free-ports.ts';
+import { freePorts } from '../../src/lab/free-ports.ts';
 
 /** Two random sets of this size would have about eleven ports in common. */
 const COUNT = 490;
 
 test('another process gets no port that was handed out and is not listened on yet', async () => {
   const ours = await freePorts(COUNT);
-  const module = new URL('../../src/cli/demo/free-ports.js', import.meta.url);
+  const module = new URL('../../src/lab/free-ports.js', import.meta.url);
   const program = `import('${module}').then((m) => m.freePorts(${COUNT})).then(JSON.stringify).then(console.log)`;
   const theirs = JSON.parse(execFileSync(process.execPath, ['-e', program], { encoding: 'utf8' }));
   assert.equal(new Set([...ours, ...theirs]).size, 2 * COUNT);

@@ -3,7 +3,7 @@ import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-ticks-'));
 after(() => rmSync(folder, { recursive: true, force: true }));

@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationReceipt } from '../../src/api.ts';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { countsOn, NOISY, qemu } from '../integration/qemu/counter.ts';
 import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';

@@ -11,9 +11,9 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { parse, stringify } from 'yaml';
 import type { AgentStatus } from '../../src/agent/admin/status-wire.ts';
-import { freePorts } from '../../src/cli/demo/free-ports.ts';
 import { identityFiles } from '../../src/identity/files.ts';
 import { type DwcpNode, type StartNodeOptions, startNode } from '../../src/index.ts';
+import { freePorts } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
 import { codeOf, SavedAdmin } from './admin.ts';
 

@@ -7,7 +7,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { AgentStatus } from '../../src/agent/admin/status-wire.ts';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { countsOn, GUEST, PAGES, qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';
 import { Group, HOSTS, type Host } from './group.ts';

@@ -7,10 +7,10 @@ import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { freePorts } from '../../src/cli/demo/free-ports.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { type DwcpNode, startNode } from '../../src/index.ts';
+import { freePorts } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-refusals-'));

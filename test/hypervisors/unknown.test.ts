@@ -6,7 +6,6 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
-import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
 import { nullUnlessFailed } from '../../src/hypervisors/failed-reads.ts';
 import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
 import { filesOpenIn, inspectImage } from '../../src/hypervisors/image-files.ts';
@@ -32,6 +31,7 @@ import { commandLine, descriptorLinks } from '../../src/hypervisors/vmm/find-pro
 import { idsOf } from '../../src/hypervisors/vmm/host/account.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
+import { demoQemu } from '../../src/lab/linux-guest.ts';
 import { isOrphan } from '../../src/protocols/qemu/destination/orphans.ts';
 import { AssertionError } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';

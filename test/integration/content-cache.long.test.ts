@@ -18,7 +18,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { MigrationReceipt } from '../../src/api.ts';
-import type { DemoClient, DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoClient, DemoCluster } from '../../src/lab/cluster.ts';
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { ready, startCluster } from '../util/cluster.ts';

@@ -8,8 +8,8 @@ import { mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import { groupOf, rootOfGroups } from '../../src/hypervisors/control-group.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 

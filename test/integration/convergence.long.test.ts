@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../src/api.ts';
-import type { DemoClient } from '../../src/cli/demo/cluster.ts';
+import type { DemoClient } from '../../src/lab/cluster.ts';
 import { startCluster } from '../util/cluster.ts';
 
 const MIB = 2 ** 20;

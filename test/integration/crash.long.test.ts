@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { GuestStatus, MigrationPhase } from '../../src/api.ts';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { clientOf, hasEnded, ready, startCluster } from '../util/cluster.ts';
 import { until, untilEqual } from '../util/until.ts';
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { NO_RULES, type Plan } from '../../src/ports/placement.ts';
 import { ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';

@@ -5,10 +5,10 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePorts } from '../../src/cli/demo/free-ports.ts';
 import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { saveNode } from '../../src/identity/files.ts';
 import { type DwcpNode, startNode } from '../../src/index.ts';
+import { freePorts } from '../../src/lab/free-ports.ts';
 
 export class Fleet {
   readonly nodes: Map<string, DwcpNode> = new Map();

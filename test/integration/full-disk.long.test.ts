@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';

@@ -10,13 +10,13 @@ import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
 import {
   allThreadsStopped,
   isAlive,
   type ProcessIdentity,
   readStartTicks,
 } from '../../src/hypervisors/process-fence.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 import { type Arm, memoryArm, qemuArm } from './faults/arms.ts';

@@ -3,9 +3,9 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { checkout } from '../../bench/harness.ts';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
-import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
+import { checkout } from '../../src/lab/checkout.ts';
+import { demoQemu } from '../../src/lab/linux-guest.ts';
 
 const noKvm = await whyNoKvm(await demoQemu());
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;

@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
-import { firmwareGuest } from '../../src/cli/demo/firmware-guest.ts';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
-import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
 import type { MigrateOptions, MigrationReceipt, StartNodeOptions } from '../../src/index.ts';
+import { firmwareGuest } from '../../src/lab/firmware-guest.ts';
+import { demoQemu } from '../../src/lab/linux-guest.ts';
 import { saveNodeKeys } from './node-keys.ts';
 import { TwoNodes } from './two-nodes.ts';
 

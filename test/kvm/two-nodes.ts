@@ -4,7 +4,6 @@
  */
 
 import { join } from 'node:path';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
 import { identityFiles } from '../../src/identity/files.ts';
 import {
   DwcpError,
@@ -15,6 +14,7 @@ import {
   type StartNodeOptions,
   startNode,
 } from '../../src/index.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { until } from '../util/until.ts';
 

@@ -1,6 +1,6 @@
 /** For .ci/run: exits with 1, and says why, when this machine's KVM cannot run the firmware guest. */
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
-import { demoQemu } from '../../src/cli/demo/linux-guest.ts';
+import { demoQemu } from '../../src/lab/linux-guest.ts';
 
 const reason = await whyNoKvm(await demoQemu());
 if (reason !== null) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { withWan } from '../../bench/lab/wan.ts';
 import { ModePair } from '../../bench/link/mode-switch-pair.ts';
+import { withWan } from '../../src/lab/wan/wan.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-judge.ts';
 

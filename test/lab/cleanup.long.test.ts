@@ -5,14 +5,14 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
-import { checkout } from '../../bench/harness.ts';
-import { startWan } from '../../bench/lab/wan.ts';
+import { checkout } from '../../src/lab/checkout.ts';
+import { startWan } from '../../src/lab/wan/wan.ts';
 import { until } from '../util/until.ts';
 import { namespacesLeft, processesWith } from './host-state.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 const LINK = join(checkout, 'build/lab/wan-link');
-const LAB = join(checkout, 'dist/bench/lab/lab.js');
+const LAB = join(checkout, 'dist/src/lab/wan/main.js');
 
 interface RunningLab {
   readonly process: ChildProcess;

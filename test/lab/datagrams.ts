@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { Wan } from '../../bench/lab/wan.ts';
+import type { Wan } from '../../src/lab/wan/wan.ts';
 import { until } from '../util/until.ts';
 
 const END = fileURLToPath(new URL('datagrams-end.js', import.meta.url));

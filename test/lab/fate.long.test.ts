@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { link, type WanShape } from '../../bench/lab/profiles.ts';
-import { type Wan, withWan } from '../../bench/lab/wan.ts';
+import { link, type WanShape } from '../../src/lab/wan/profiles.ts';
+import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { throwDatagrams } from './datagrams.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';

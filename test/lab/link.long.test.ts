@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { lies, measureLink } from '../../bench/lab/measure.ts';
-import { link, PROFILES, type WanProfile, type WanShape } from '../../bench/lab/profiles.ts';
-import { type WanDirectionStats, withWan } from '../../bench/lab/wan.ts';
+import { link, PROFILES, type WanProfile, type WanShape } from '../../src/lab/wan/profiles.ts';
+import { type WanDirectionStats, withWan } from '../../src/lab/wan/wan.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 /** Allows for three measurements, each with TCP timeouts on a lossy link. */

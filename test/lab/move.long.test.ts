@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { withWan } from '../../bench/lab/wan.ts';
+import { withWan } from '../../src/lab/wan/wan.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 const END = fileURLToPath(new URL('move-end.js', import.meta.url));

@@ -7,9 +7,9 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
-import { cleanedUp } from '../../bench/interruption.ts';
 import { ended } from '../../bench/placement/agents.ts';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';

@@ -1,7 +1,7 @@
 /** The lifecycle of a defined VM on three real agents. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import type { DemoCluster } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { clientOf, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';

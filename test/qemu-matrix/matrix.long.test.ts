@@ -10,7 +10,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { TickWatch } from '../../src/cli/demo/tick-watch.ts';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';

@@ -5,7 +5,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
-import { checkout } from '../../bench/harness.ts';
+import { checkout } from '../../src/lab/checkout.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-ci-'));
 after(() => rmSync(folder, { recursive: true }));

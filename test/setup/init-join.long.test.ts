@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { GroupMember } from '../../src/api.ts';
-import { freePortRange } from '../../src/cli/demo/free-ports.ts';
 import { replaceFile } from '../../src/identity/files.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
+import { freePortRange } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
 
 const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));

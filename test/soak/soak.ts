@@ -2,7 +2,7 @@
  * Migrates one guest repeatedly, pausing agents at named steps and injecting a fault there. Which
  * copy runs is judged from the heartbeats that guests write to pipes, never from an agent's report.
  */
-import { cleanedUp } from '../../bench/interruption.ts';
+import { cleanedUp } from '../../src/lab/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { Draw } from '../integration/faults/draw.ts';
 import { until } from '../util/until.ts';

@@ -32,6 +32,7 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ['src/raft', ['src/util', 'src/ports', 'src/protocols']],
   ['src/index', ['src/*', '#wire']],
   ['src/agent', ['src/*', '#wire']],
+  ['src/lab', ['src/util', 'src/ports', 'src/api', 'src/identity', 'src/agent']],
   ['src/cli', ['src/*', 'bench', 'sim', '#wire']],
   [
     'sim',

@@ -19,7 +19,7 @@ const typescript = [
 const everything = [
   ...typescript,
   ...readSources('native', ['.cc', '.h']),
-  ...readSources('bench', ['.cc']),
+  ...['bench', 'src'].flatMap((folder) => readSources(folder, ['.cc', '.h'])),
   ...readSources('scripts', ['.mjs']),
 ];
 

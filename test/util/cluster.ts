@@ -6,7 +6,7 @@ import {
   type DemoCluster,
   type DemoClusterOptions,
   startDemoCluster,
-} from '../../src/cli/demo/cluster.ts';
+} from '../../src/lab/cluster.ts';
 import { anyError, showOnTimeout, until } from './until.ts';
 
 const READY_WITHIN_MS = 300_000;

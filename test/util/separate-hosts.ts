@@ -10,7 +10,7 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { DemoCluster, DemoClusterOptions } from '../../src/cli/demo/cluster.ts';
+import type { DemoCluster, DemoClusterOptions } from '../../src/lab/cluster.ts';
 import { startCluster } from './cluster.ts';
 import { Host, makeOpenDirectory } from './hosts/host.ts';
 

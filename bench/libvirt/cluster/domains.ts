@@ -4,7 +4,7 @@
  */
 import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { runScript } from '../../../src/cli/demo/linux-guest.ts';
+import { runScript } from '../../../src/lab/linux-guest.ts';
 import { type LabHost, LOCAL_IMAGES, SHARED } from './host.ts';
 
 const MIB = 2 ** 20;

@@ -1,8 +1,8 @@
 /** What joins the hosts of a lab. All of it is in network namespaces that end with the lab. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import type { WanProfile } from '../../lab/profiles.ts';
-import { startWan, type Wan } from '../../lab/wan.ts';
+import type { WanProfile } from '../../../src/lab/wan/profiles.ts';
+import { startWan, type Wan } from '../../../src/lab/wan/wan.ts';
 
 /**
  * `switch`: each host has a bridge `br0` at 10.77.0.N; guests may use .100 to .199.

@@ -4,8 +4,8 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { checkout } from '../../../src/lab/checkout.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import { checkout } from '../../harness.ts';
 
 export type Release = 12 | 13;
 

@@ -1,6 +1,6 @@
 /** Domains with the defaults of virt-install. Their guest is scripts/guests/ledger.S. */
 import { randomUUID } from 'node:crypto';
-import { runScript } from '../../../src/cli/demo/linux-guest.ts';
+import { runScript } from '../../../src/lab/linux-guest.ts';
 import { until } from '../../until.ts';
 import { type LabHost, SHARED } from './host.ts';
 

@@ -3,7 +3,7 @@
  * were migrated back and checked.
  */
 import type { MigrationReceipt } from '../../../src/api.ts';
-import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import {
   NO_RULES,
   type Plan,

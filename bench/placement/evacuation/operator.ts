@@ -1,11 +1,11 @@
 /** The part of `bench evacuate` that runs on host a: starts the agents and the guests, and measures. */
-import { startDemoCluster } from '../../../src/cli/demo/cluster.ts';
+import { startDemoCluster } from '../../../src/lab/cluster.ts';
+import { cleanedUp } from '../../../src/lab/interruption.ts';
 import { sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
 import { formatRate } from '../../../src/util/units.ts';
 import { clientOf, linked } from '../../cluster.ts';
 import type { BenchResult } from '../../document.ts';
 import { measureCase } from '../../harness.ts';
-import { cleanedUp } from '../../interruption.ts';
 import { atMost } from '../../statistics.ts';
 import { DESTINATIONS, Evacuations } from './evacuations.ts';
 import type { Star } from './star.ts';

@@ -4,8 +4,8 @@
  *   b --- a --- c
  */
 import { execFileSync } from 'node:child_process';
-import type { WanShape } from '../../lab/profiles.ts';
-import { withWan } from '../../lab/wan.ts';
+import type { WanShape } from '../../../src/lab/wan/profiles.ts';
+import { withWan } from '../../../src/lab/wan/wan.ts';
 import { ip } from '../../wan/guest-lan.ts';
 
 export interface Star {

@@ -1,9 +1,8 @@
 /** `dwcp bench`: benchmarks live in `bench/` and are loaded only when asked for. */
 import { type Command, Option } from 'commander';
-import type { Bench } from '../../../bench/document.ts';
-import type { ReportOptions } from '../../../bench/report/command.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { showShares } from '../bench-display.ts';
+import { showShares } from '../bench/display.ts';
+import type { ReportOptions } from '../bench/report.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
 interface BenchCommandOptions extends ReportOptions {
@@ -31,10 +30,10 @@ export function addBenchCommand(program: Command): void {
     .action(async (name: string, options: BenchCommandOptions) => {
       refuseForeignOptions(name, options);
       if (name === 'report') {
-        const { printReport } = await import('../../../bench/report/command.ts');
+        const { printReport } = await import('../bench/report.ts');
         return printReport(options);
       }
-      const benches = await loadBenches();
+      const { benches } = await import('../../../bench/registry.ts');
       if (name === 'list') {
         const list = [...benches.values()].map((each) => ({
           name: each.name,
@@ -89,9 +88,4 @@ function settingsOf(args: readonly string[]): ReadonlyMap<string, string> {
       return [arg.slice(0, at), arg.slice(at + 1)];
     }),
   );
-}
-
-async function loadBenches(): Promise<ReadonlyMap<string, Bench>> {
-  const registry = new URL('../../../bench/registry.js', import.meta.url).href;
-  return ((await import(registry)) as { benches: ReadonlyMap<string, Bench> }).benches;
 }

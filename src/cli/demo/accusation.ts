@@ -8,12 +8,12 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { checkEvidence, EVIDENCE_FOLDER } from '../../actors/pbft/evidence.ts';
+import type { DemoCluster, DemoClusterOptions } from '../../lab/cluster.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { DiskStorage } from '../../storage/records.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { promised } from '../../util/promised.ts';
-import type { DemoCluster, DemoClusterOptions } from './cluster.ts';
 
 const FOUND_WITHIN_MS = 60_000;
 const POLL_MS = 200;

@@ -2,6 +2,17 @@
 import { freemem } from 'node:os';
 import { join } from 'node:path';
 import { ELECTION_MS, type MovedDisk } from '../../api.ts';
+import {
+  type AcceleratorChoice,
+  chooseAccelerator,
+  describeAccelerator,
+  type RequestedAccelerator,
+} from '../../lab/accelerator.ts';
+import { type DemoCluster, startDemoCluster } from '../../lab/cluster.ts';
+import { diskArguments } from '../../lab/demo-disk.ts';
+import { firmwareGuest } from '../../lab/firmware-guest.ts';
+import { demoQemu, linuxGuest } from '../../lab/linux-guest.ts';
+import { TickWatch } from '../../lab/tick-watch.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { rdmaAbsent, rdmaAddress } from '../../transports/rdma-ability.ts';
@@ -11,22 +22,11 @@ import type { DemoCommandOptions } from '../commands/demo.ts';
 import { warnOfPostcopy } from '../commands/migrate.ts';
 import { showMigration } from '../migration-display.ts';
 import { type JsonOption, printResult } from '../output.ts';
-import {
-  type AcceleratorChoice,
-  chooseAccelerator,
-  describeAccelerator,
-  type RequestedAccelerator,
-} from './accelerator.ts';
 import { type Accusation, accusationIn, WITH_LIAR } from './accusation.ts';
-import { type DemoCluster, startDemoCluster } from './cluster.ts';
-import { diskArguments } from './demo-disk.ts';
 import { type DemoPath, demoOnWan, LOOPBACK, pathAt, pathInside } from './demo-path.ts';
-import { firmwareGuest } from './firmware-guest.ts';
 import { whyNoKvm, whyNoLinux } from './kvm-trial.ts';
 import type { LibvirtDemo } from './libvirt-demo.ts';
-import { demoQemu, linuxGuest } from './linux-guest.ts';
 import { type DemoDocument, type DemoOptions, runDemo } from './scenario.ts';
-import { TickWatch } from './tick-watch.ts';
 
 export async function demo(options: DemoCommandOptions): Promise<void> {
   const say = (line: string) => process.stderr.write(`${line}\n`);

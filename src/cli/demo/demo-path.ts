@@ -5,10 +5,11 @@
  */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
-import type { Wan } from '../../../bench/lab/wan.ts';
+import type { DemoClusterOptions } from '../../lab/cluster.ts';
+import { cleanedUp } from '../../lab/interruption.ts';
+import type { Wan } from '../../lab/wan/wan.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { DemoClusterOptions } from './cluster.ts';
 
 export interface DemoPath {
   /** Describes the network between the demo's hosts, for the printed result and the JSON output. */
@@ -56,8 +57,7 @@ export async function demoOnWan(
   args: readonly string[],
 ): Promise<{ readonly exitCode: number } | { readonly whyNot: string }> {
   if (process.getuid?.() !== 0) return { whyNot: 'a WAN between network namespaces needs root' };
-  // Imported on demand, like the rest of the benchmark code.
-  const { withWan } = await import('../../../bench/lab/wan.ts');
+  const { withWan } = await import('../../lab/wan/wan.ts');
   let hasBegun = false;
   try {
     return await withWan({ profile: PROFILE }, async (wan) => {
@@ -71,7 +71,6 @@ export async function demoOnWan(
 }
 
 async function runInside(wan: Wan, args: readonly string[]): Promise<number> {
-  const { cleanedUp } = await import('../../../bench/interruption.ts');
   const { shape, addresses, enter } = wan;
   const rate = `${shape.rateBitsPerSec / MBIT} Mbit/s`;
   const describe = `${PROFILE}: ${rate}, ${shape.roundTripMs} ms, ${shape.lossPercent} % loss`;

@@ -7,8 +7,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../api.ts';
-import { firmwareGuest } from './firmware-guest.ts';
-import { linuxMachine } from './linux-guest.ts';
+import { firmwareGuest } from '../../lab/firmware-guest.ts';
+import { linuxMachine } from '../../lab/linux-guest.ts';
 
 const MIB = 2 ** 20;
 /**

@@ -2,13 +2,13 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { checkout } from '../../../bench/harness.ts';
 import { type DomainPlan, serialFile } from '../../../bench/libvirt/cluster/domains.ts';
 import { type LabOptions, LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
-import type { DemoCluster } from './cluster.ts';
-import { runScript } from './linux-guest.ts';
+import { checkout } from '../../lab/checkout.ts';
+import type { DemoCluster } from '../../lab/cluster.ts';
+import { runScript } from '../../lab/linux-guest.ts';
+import { TickWatch } from '../../lab/tick-watch.ts';
 import { type DemoOptions, GUEST } from './scenario.ts';
-import { TickWatch } from './tick-watch.ts';
 
 export interface LibvirtDemo {
   readonly cluster: Pick<DemoCluster, 'clients' | 'stop'>;

@@ -4,15 +4,15 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { cleanedUp } from '../../../bench/interruption.ts';
 import { PAGE_ACTIONS } from '../../agent/page/actions.ts';
+import { Carousel } from '../../lab/carousel.ts';
+import { startDemoCluster } from '../../lab/cluster.ts';
+import { cleanedUp } from '../../lab/interruption.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { whole } from '../../util/input/number.ts';
 import type { DemoCommandOptions } from '../commands/demo.ts';
 import { printResult } from '../output.ts';
-import { Carousel } from './carousel.ts';
-import { startDemoCluster } from './cluster.ts';
 
 const GUEST = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 const HOMES = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };

@@ -8,12 +8,12 @@ import type {
   PeerStatus,
   VmOwner,
 } from '../../api.ts';
+import type { DemoClient } from '../../lab/cluster.ts';
 import type { GuestKind } from '../../ports/guest-kinds.ts';
 import type { WorkloadReport } from '../../ports/hypervisor.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
 import type { TransferProfile } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { DemoClient } from './cluster.ts';
 
 interface DemoClients {
   readonly clients: ReadonlyMap<string, DemoClient>;

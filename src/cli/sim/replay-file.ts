@@ -2,7 +2,7 @@
 import type { AnyScenario } from '../../../sim/campaign/registry.ts';
 import { bugOfReplay, plant } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
-import { currentCommit } from '../commit.ts';
+import { currentCommit } from '../../system/commit.ts';
 import { readText } from '../files.ts';
 import { loadTools, type Tools } from './tools.ts';
 

@@ -1,8 +1,8 @@
 /** `dwcp sim view`: renders a simulator run as one self-contained HTML file. */
 import { basename } from 'node:path';
 import type { Command } from 'commander';
+import { currentCommit } from '../../system/commit.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { currentCommit } from '../commit.ts';
 import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 import { type OpenReplay, openReplay } from './replay-file.ts';

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { AdminClient } from '../../../src/agent/admin/client.ts';
-import { freePorts } from '../../../src/cli/demo/free-ports.ts';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { saveNode } from '../../../src/identity/files.ts';
+import { freePorts } from '../../../src/lab/free-ports.ts';
 
 export interface Host {
   readonly directory: string;

@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import { realParts } from '../../../src/actors/assembly/real-parts.ts';
 import { type NodeParts, startNodeFrom } from '../../../src/actors/assembly/start.ts';
 import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
-import { freePortRange } from '../../../src/cli/demo/free-ports.ts';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { identityFiles, saveNode } from '../../../src/identity/files.ts';
+import { freePortRange } from '../../../src/lab/free-ports.ts';
 import type { HostPort } from '../../../src/ports/transport.ts';
 import {
   type EmbedderCase,

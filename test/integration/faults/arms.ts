@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import type { Census } from './census.ts';
 import { MemoryCensus } from './memory-census.ts';

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { AdminClient } from '../../../src/agent/admin/client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { clientOf, ready, startCluster } from '../../util/cluster.ts';
 import { assertNoDifference } from '../../util/no-difference.ts';

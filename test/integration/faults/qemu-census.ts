@@ -4,7 +4,7 @@
  */
 import { statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
+import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import type { Census, GuestAccount, SeenGuest } from './census.ts';
 import { guestProcesses, isFrozen } from './processes.ts';
 

@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TickWatch } from '../../../src/cli/demo/tick-watch.ts';
+import type { TickWatch } from '../../../src/lab/tick-watch.ts';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { until } from '../../util/until.ts';
 

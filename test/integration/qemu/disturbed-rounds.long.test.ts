@@ -3,9 +3,9 @@ import { rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
-import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
 import { descriptorLinks, textOf } from '../../../src/hypervisors/vmm/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
+import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import {
   countsOn,

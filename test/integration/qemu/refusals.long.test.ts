@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin/client.ts';
 import type { MigrateOptions } from '../../../src/api.ts';
-import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
 import { ready } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { AdminClient } from '../../../src/agent/admin/client.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
-import type { DemoCluster } from '../../../src/cli/demo/cluster.ts';
+import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
 import { hasEnded, ready } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';

@@ -3,8 +3,8 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { checkout } from '../../../bench/harness.ts';
 import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
+import { checkout } from '../../../src/lab/checkout.ts';
 
 test('the demo migrates a domain by the direct path, and virsh shows it only where it runs', async () => {
   const args = [join(checkout, 'bin/dwcp.js'), 'demo', '--guest', 'libvirt', '--json'];

@@ -1,9 +1,9 @@
 /** Migrates VMs from host to host in a circle, for the web UI demo and for endurance runs. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AdminClient } from '../../agent/admin/client.ts';
-import type { MigrateOptions, MigrationReceipt } from '../../api.ts';
-import { assert } from '../../util/assert.ts';
-import { DwcpError } from '../../util/errors.ts';
+import type { AdminClient } from '../agent/admin/client.ts';
+import type { MigrateOptions, MigrationReceipt } from '../api.ts';
+import { assert } from '../util/assert.ts';
+import { DwcpError } from '../util/errors.ts';
 import type { DemoCluster } from './cluster.ts';
 
 const GROUP_WITHIN_MS = 60_000;

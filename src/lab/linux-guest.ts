@@ -2,13 +2,13 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { QemuBinary } from '../../api.ts';
-import { DwcpError } from '../../util/errors.ts';
+import type { QemuBinary } from '../api.ts';
+import { DwcpError } from '../util/errors.ts';
 import type { Accelerator } from './accelerator.ts';
 import { DISK_WORKLOAD } from './demo-disk.ts';
 
 // The path is relative to the compiled file in dist/src/cli/demo.
-const SCRIPTS = fileURLToPath(new URL('../../../../scripts/', import.meta.url));
+const SCRIPTS = fileURLToPath(new URL('../../../scripts/', import.meta.url));
 const FETCH_WITHIN_MS = 600_000;
 const MIB = 2 ** 20;
 const PROCESSOR = {

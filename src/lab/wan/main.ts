@@ -8,7 +8,7 @@ import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
 import { parseArgs } from 'node:util';
-import { DwcpError } from '../../src/util/errors.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { PROFILES, type WanProfile, type WanShape } from './profiles.ts';
 import { type Wan, withWan } from './wan.ts';
 

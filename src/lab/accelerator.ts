@@ -1,5 +1,5 @@
 /** Chooses the accelerator of the demo's VM, and the guest that can run under it. */
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError } from '../util/errors.ts';
 
 export type Accelerator = 'kvm' | 'tcg';
 

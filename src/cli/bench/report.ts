@@ -1,15 +1,16 @@
 /** `dwcp bench report`. Files and names are checked first, since a run takes long. */
-import { showShares } from '../../src/cli/bench-display.ts';
-import { readText, writeText } from '../../src/cli/files.ts';
-import { type JsonOption, printResult } from '../../src/cli/output.ts';
-import { DwcpError } from '../../src/util/errors.ts';
-import { compare } from './comparison.ts';
-import { parseReport, type Report } from './document.ts';
-import { entriesOf, GROUPS } from './groups.ts';
-import { reportHtml } from './html.ts';
-import { PUBLISHED } from './published.ts';
-import { runReport } from './run.ts';
-import { overviewText, reportText } from './text.ts';
+
+import { compare } from '../../../bench/report/comparison.ts';
+import { parseReport, type Report } from '../../../bench/report/document.ts';
+import { entriesOf, GROUPS } from '../../../bench/report/groups.ts';
+import { reportHtml } from '../../../bench/report/html.ts';
+import { PUBLISHED } from '../../../bench/report/published.ts';
+import { runReport } from '../../../bench/report/run.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { readText, writeText } from '../files.ts';
+import { type JsonOption, printResult } from '../output.ts';
+import { showShares } from './display.ts';
+import { overviewText, reportText } from './report-text.ts';
 
 export interface ReportOptions extends JsonOption {
   readonly quick?: true;
@@ -35,7 +36,7 @@ export async function printReport(options: ReportOptions): Promise<void> {
 }
 
 async function measure({ only, quick, html }: ReportOptions): Promise<Report> {
-  const { benches } = await import('../registry.ts');
+  const { benches } = await import('../../../bench/registry.ts');
   const entries = entriesOf(only?.split(',') ?? []);
   const unknown = entries.find(({ bench }) => !benches.has(bench));
   if (unknown !== undefined) {

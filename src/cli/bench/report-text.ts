@@ -1,8 +1,8 @@
 /** The report for a terminal. The overview comes last, so that it stays on the screen. */
-import { formatTable } from '../../src/cli/output.ts';
-import type { Comparison } from './comparison.ts';
-import type { Report, Section } from './document.ts';
-import { PUBLISHED } from './published.ts';
+
+import type { Comparison } from '../../../bench/report/comparison.ts';
+import type { Report, Section } from '../../../bench/report/document.ts';
+import { PUBLISHED } from '../../../bench/report/published.ts';
 import {
   circumstances,
   measured,
@@ -11,7 +11,8 @@ import {
   publishedLine,
   remarks,
   short,
-} from './wording.ts';
+} from '../../../bench/report/wording.ts';
+import { formatTable } from '../output.ts';
 
 export function reportText(report: Report, comparison: Comparison | null): string {
   const sections = report.sections.map((section) => sectionLines(section, comparison).join('\n'));

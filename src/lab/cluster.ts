@@ -9,16 +9,16 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
-import { AdminClient } from '../../agent/admin/client.ts';
-import { logLineForPeople } from '../../agent/log/line.ts';
-import { type Authority, createAuthority, issueNode } from '../../identity/authority.ts';
-import { saveNode } from '../../identity/files.ts';
-import type { HostPort } from '../../ports/transport.ts';
-import { assert } from '../../util/assert.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { AdminClient } from '../agent/admin/client.ts';
+import { logLineForPeople } from '../agent/log/line.ts';
+import { type Authority, createAuthority, issueNode } from '../identity/authority.ts';
+import { saveNode } from '../identity/files.ts';
+import type { HostPort } from '../ports/transport.ts';
+import { assert } from '../util/assert.ts';
+import { DwcpError } from '../util/errors.ts';
 import { freePorts } from './free-ports.ts';
 
-const BIN = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
+const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 /** On a busy, emulated machine, starting three Node.js processes can take minutes. */
 const READY_WITHIN_MS = 300_000;
 const EXIT_WITHIN_MS = 3_000;

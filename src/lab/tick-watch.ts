@@ -6,7 +6,7 @@
 import { closeSync, type FSWatcher, openSync, readdirSync, readSync, watch } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError } from '../util/errors.ts';
 
 export interface TickReport {
   /** The last value of the counter that the guest prints on its serial port. */

@@ -1,6 +1,6 @@
 /**
- * Cleans up after an interrupted benchmark, so that it leaves no process, VM, network namespace or
- * file behind.
+ * Cleans up after an interrupted demo or benchmark, so that it leaves no process, VM, network
+ * namespace or file behind.
  */
 
 type CleanUp = () => Promise<void> | void;
