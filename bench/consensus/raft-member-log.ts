@@ -1,7 +1,7 @@
 /** The shipped durable log of a bench's member, in a directory of its own. */
 import { createHash } from 'node:crypto';
-import type { OpenedRaftLog, RaftLogIdentity } from '../../src/ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../src/protocols/consensus/application.ts';
+import type { OpenedRaftLog, RaftLogIdentity } from '../../src/protocols/raft/log-storage.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 import { NodeDisk } from '../../src/storage/node-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';

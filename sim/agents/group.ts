@@ -10,12 +10,12 @@ import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-
 import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
 import { SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
 import { spawnReplica } from '../../src/actors/raft/replica.ts';
-import type { RaftLog } from '../../src/ports/group/raft-log.ts';
 import type { Random } from '../../src/ports/random.ts';
 import type { Application, SnapshotDigest } from '../../src/protocols/consensus/application.ts';
 import { encodeSessionCommand } from '../../src/protocols/consensus/sessions/command.ts';
 import { joined } from '../../src/protocols/consensus/sessions/table.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
+import type { RaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';

@@ -2,8 +2,9 @@
  * A simulated agent's record store and log. They report each failure to the scenario, whose
  * operator then restarts the agent.
  */
-import type { OpenRaftLog, RaftLog } from '../../src/ports/group/raft-log.ts';
+
 import type { Storage } from '../../src/ports/storage.ts';
+import type { OpenRaftLog, RaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { openEraDisk } from '../../src/storage/era-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';

@@ -2,7 +2,7 @@
  * Checks that all hosts agree on the owner in each epoch of a VM, and that no host sees an epoch
  * decrease.
  */
-import type { VmOwnership } from '../../src/protocols/ownership/types.ts';
+import type { VmOwnership } from '../../src/ports/ownership/types.ts';
 import type { Finding } from '../world/violation.ts';
 
 export class Epochs {

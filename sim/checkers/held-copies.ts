@@ -1,5 +1,5 @@
 /** Checks that a held migration commits only after its cutover was requested or its time has come. */
-import type { VmOwnership } from '../../src/protocols/ownership/types.ts';
+import type { VmOwnership } from '../../src/ports/ownership/types.ts';
 import type { SimHost } from '../world/host.ts';
 
 interface Hold {

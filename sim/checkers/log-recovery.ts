@@ -1,6 +1,7 @@
 /** A reopened log holds every entry that was reported durable, or reports the possible loss. */
-import type { RaftLog, RaftWrite } from '../../src/ports/group/raft-log.ts';
+
 import type { LogPosition } from '../../src/protocols/raft/log.ts';
+import type { RaftLog, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 
 export class LogRecovery {

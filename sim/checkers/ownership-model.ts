@@ -2,7 +2,7 @@
  * A sequential model of the ownership table, written independently of the product's code. Client
  * histories are checked against it, one VM at a time.
  */
-import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import type { Model } from './models.ts';
 
 export type OwnershipInput =

@@ -4,9 +4,9 @@
  */
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { NodeEvent } from '../../src/api.ts';
+import type { OwnershipCommand, VmOwnership } from '../../src/ports/ownership/types.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
-import type { OwnershipCommand, VmOwnership } from '../../src/protocols/ownership/types.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
 import type { RecordStep } from '../agents/telling-storage.ts';
 import type { SimHost } from '../world/host.ts';

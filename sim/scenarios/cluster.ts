@@ -2,7 +2,7 @@
  * The `cluster` scenario: replica and owner actors on the production log format, with clients that
  * change the owners of VMs.
  */
-import type { OwnershipAnswer, VmOwnership } from '../../src/protocols/ownership/types.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../src/ports/ownership/types.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import { type GroupOptions, type Member, SimGroup } from '../agents/group.ts';
 import { checkers } from '../checkers/checkers.ts';

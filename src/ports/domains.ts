@@ -1,9 +1,9 @@
 /** libvirt's domains as VMs of the cluster: what the log keeps of one, and what a host must do for it. */
 
-import type { WrittenDisk } from '../protocols/vmm/disks/written-disks.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
 import type { DomainId } from './libvirt/daemon.ts';
+import type { WrittenDisk } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
 
 /** Lists libvirt's domains. It is `node.domains`. */

@@ -14,7 +14,6 @@
  *   destination  adopt or suspend -> resumeIncoming -> hashReceived* ...
  */
 
-import type { OpenImage } from '../protocols/ownership/history/types.ts';
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type {
   DiskDescription,
@@ -25,6 +24,7 @@ import type {
 import type { GuestKind, ProcessKind } from './guest-kinds.ts';
 import type { StorageHandover } from './handover.ts';
 import type { DigestKey, Digests } from './memory.ts';
+import type { OpenImage } from './ownership/history.ts';
 import type { Remarks } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, StorageReads, TransferName } from './transport.ts';

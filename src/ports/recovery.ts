@@ -1,8 +1,34 @@
 /** The ways out of a failure: a lost quorum, a lost cluster, and a host that was left behind. */
-import type { RecoveryReport } from '../protocols/recovery/survivors.ts';
 import type { GroupMember } from './group/group.ts';
 
-export type { RecoveredVm, RecoveryReport } from '../protocols/recovery/survivors.ts';
+/** What a recovery knows about one VM. */
+export interface RecoveredVm {
+  readonly vm: string;
+  readonly owner: string | null;
+  /**
+   * `running`: on a surviving host. `frozen`: a surviving host has a copy that only the operator
+   * may resume. `absent`: its owner was declared off. `unknown`: its owner survives, but lists no
+   * process.
+   */
+  readonly state: 'running' | 'frozen' | 'absent' | 'unknown' | 'stopped';
+  /** Its disks may have moved in a lost commit, so it starts only after `dwcp vm confirm`. */
+  readonly needsConfirmation: boolean;
+  /** The destination of a migration that the recovery aborts. */
+  readonly wasMovingTo: string | null;
+}
+
+/** What a recovery changes, or in a dry run would change. */
+export interface RecoveryReport {
+  readonly isDryRun: boolean;
+  readonly identity: string;
+  readonly formerIdentity: string;
+  /** The last log entry that survives. Whatever the absent hosts committed after it is lost. */
+  readonly lastIndex: number;
+  readonly survivors: readonly string[];
+  readonly voters: readonly string[];
+  readonly absent: readonly string[];
+  readonly vms: readonly RecoveredVm[];
+}
 
 /** The result of {@link ClusterRecovery.backup}. */
 export interface Backup {

@@ -5,7 +5,7 @@
  */
 
 import type { Disk, DiskFile } from '../ports/disk.ts';
-import type { EngineName } from '../protocols/ownership/types.ts';
+import type { EngineName } from '../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
 

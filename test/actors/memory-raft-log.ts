@@ -4,8 +4,8 @@
  */
 
 import type { RaftStore } from '../../sim/raft/store.ts';
-import type { RaftLog, RaftWrite } from '../../src/ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../src/protocols/consensus/application.ts';
+import type { RaftLog, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
 import type { Snapshot } from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
 import {

@@ -11,10 +11,10 @@ import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-
 import { createNactHost } from '../../src/actors/host/nact-host.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
 import type { ReplicaMessage } from '../../src/actors/raft/messages.ts';
+import type { OwnershipAnswer, OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { encodeCommand } from '../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import type { OwnershipAnswer, OwnershipCommand } from '../../src/protocols/ownership/types.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';

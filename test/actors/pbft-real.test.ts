@@ -7,10 +7,10 @@ import type { Evidence } from '../../src/actors/pbft/options.ts';
 import { startPbft } from '../../src/actors/pbft/start.ts';
 import { equivocator } from '../../src/cli/demo/equivocator.ts';
 import { createAuthority } from '../../src/identity/authority.ts';
+import type { OwnershipAnswer, OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import { AuthorCheck } from '../../src/protocols/consensus/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import type { OwnershipAnswer, OwnershipCommand } from '../../src/protocols/ownership/types.ts';
 import { realGroup } from './real-group.ts';
 
 const NAMES = ['a', 'b', 'c', 'd'];

@@ -10,9 +10,9 @@ import { VerifyingOwnership } from '../../src/actors/era/verifying-ownership.ts'
 import { ReplicaDisk } from '../../src/actors/raft/disk.ts';
 import { StateCarrier } from '../../src/actors/sync/state/carrier.ts';
 import { StateFacade } from '../../src/actors/sync/state/facade.ts';
-import type { OpenRaftLog } from '../../src/ports/group/raft-log.ts';
 import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
+import type { OpenRaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { promised } from '../../src/util/promised.ts';
 import { Fleet } from '../integration/fleet.ts';
 import { until, untilEqual } from '../util/until.ts';

@@ -1,8 +1,8 @@
 /** What a forced recovery makes of a surviving log, and when it is refused. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
 import { nonceOf } from '../../src/protocols/ownership/upgrade.ts';
 import { recover } from '../../src/protocols/recovery/plan.ts';
 import { absentHosts, isRecovered } from '../../src/protocols/recovery/record.ts';

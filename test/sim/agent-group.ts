@@ -7,7 +7,7 @@ import type { SimHost } from '../../sim/world/host.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { ChangesMessage } from '../../src/actors/consensus/changes.ts';
 import type { GroupChange, GroupMember } from '../../src/api.ts';
-import type { OwnershipAnswer } from '../../src/protocols/ownership/types.ts';
+import type { OwnershipAnswer } from '../../src/ports/ownership/types.ts';
 import type { Completion, Outcome } from '../../src/util/errors.ts';
 
 const SECOND_US = 1_000_000;

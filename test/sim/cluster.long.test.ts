@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import type { GroupOptions } from '../../sim/agents/group.ts';
 import { calmPlan, checkDeterminism, type FaultPlan, simulate } from '../../sim/index.ts';
 import { clusterScenario } from '../../sim/scenarios/cluster.ts';
+import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import type { Application } from '../../src/protocols/consensus/application.ts';
 import { decodeCommand, encodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
-import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
 import { SegmentWriter } from '../../src/storage/raft-log/segment-writer.ts';
 import { assertFound } from './planted.ts';
 

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupChange } from '../../src/api.ts';
 import type { GroupConsensus } from '../../src/ports/group/group.ts';
-import type { OwnershipCommand } from '../../src/protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import { Group, refusal } from './agent-group.ts';
 

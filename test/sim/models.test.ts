@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { LogRecovery } from '../../sim/checkers/log-recovery.ts';
 import { calmPlan, type FaultPlan, type SimDisk, type SimHost, World } from '../../sim/index.ts';
-import type { RaftLog } from '../../src/ports/group/raft-log.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
+import type { RaftLog } from '../../src/protocols/raft/log-storage.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);

@@ -3,7 +3,7 @@
  */
 import assert from 'node:assert/strict';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
-import type { OpenedRaftLog } from '../../src/ports/group/raft-log.ts';
+import type { OpenedRaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
 import type { Effect, Input, Message, Raft, Send } from '../../src/protocols/raft/types.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';

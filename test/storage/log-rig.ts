@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import type { Disk } from '../../src/ports/disk.ts';
-import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../src/ports/group/raft-log.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
+import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
 import type {
   Entry,
   HardState,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, World } from '../../sim/index.ts';
-import type { OpenedPbftLog } from '../../src/ports/group/pbft-log.ts';
+import type { OpenedPbftLog } from '../../src/protocols/pbft/log-storage.ts';
 import type { PbftRecord } from '../../src/protocols/pbft/types.ts';
 import { decodeWrites, encodeWrite } from '../../src/storage/pbft-log/frames.ts';
 import { openPbftLog } from '../../src/storage/pbft-log/open.ts';

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { calmPlan, World } from '../../sim/index.ts';
 import type { Disk } from '../../src/ports/disk.ts';
-import type { OpenedRaftLog, RaftWrite } from '../../src/ports/group/raft-log.ts';
+import type { OpenedRaftLog, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
 import type { Entry, HardState, Restored, Snapshot } from '../../src/protocols/raft/types.ts';
 import { NodeDisk } from '../../src/storage/node-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';

@@ -8,8 +8,7 @@ import type { SourceFile } from './source-file.ts';
 /** `src/native` is the file `src/native.ts` with its folder, whose `addon.ts` alone loads the addon. */
 const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ['src/util', []],
-  // `ports` imports only the types of the data that it carries. It has no runtime code.
-  ['src/ports', ['src/util', 'src/protocols']],
+  ['src/ports', ['src/util']],
   ['src/protocols', ['src/util', 'src/ports', '#wire']],
   ['src/storage', ['src/util', 'src/ports', 'src/protocols', '#wire']],
   ['src/native', ['src/util', 'src/ports']],

@@ -71,7 +71,7 @@ describe('layers', () => {
       assertRefused(layerProblems, `src/${folder}/a.ts`, [
         "import type { B } from '../../protocols/raft/types.ts';",
         "import { b } from '../pbft/b.ts';",
-        "import type { B } from '../../ports/group/raft-log.ts';",
+        "import type { B } from '../../protocols/raft/log-storage.ts';",
       ]);
     }
   });

@@ -3,9 +3,9 @@
  * that race directly, on a scratch copy of a state that the log has reached.
  */
 import type { GroupView } from '../../../src/api.ts';
+import type { Ending } from '../../../src/ports/ownership/wanted.ts';
 import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
-import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
 import {
   type Cluster,
   EMPTY_HOST,

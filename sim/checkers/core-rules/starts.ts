@@ -1,7 +1,8 @@
 /** When a host may boot, stop and restart a VM. */
+
+import type { VmOwnership } from '../../../src/ports/ownership/types.ts';
+import type { Ending } from '../../../src/ports/ownership/wanted.ts';
 import { type OffNote, startVerdict } from '../../../src/protocols/ownership/custody.ts';
-import type { VmOwnership } from '../../../src/protocols/ownership/types.ts';
-import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
 import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
 import { CRASHES_MAX, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';

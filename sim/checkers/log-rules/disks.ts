@@ -1,9 +1,10 @@
 /** The log's rules on a VM's definition and its current disks. */
+
+import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import {
   type CurrentDisks,
   currentDisks,
 } from '../../../src/protocols/ownership/history/current-disks.ts';
-import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
 import { BYSTANDER, type LogRules, NEWCOMER, type Trial } from './trial.ts';
 
 export const DISK_RULES: LogRules = {

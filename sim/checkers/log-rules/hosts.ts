@@ -1,6 +1,7 @@
 /** The log's rules on its hosts and voters. */
+
+import type { EngineName } from '../../../src/ports/ownership/types.ts';
 import { MEMBERS_MIN, quorumOf } from '../../../src/protocols/consensus/quorum.ts';
-import type { EngineName } from '../../../src/protocols/ownership/types.ts';
 import { directoryIdOf, nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 import { BYSTANDER, type LogRules, NEWCOMER } from './trial.ts';
 

@@ -1,6 +1,7 @@
 /** A scratch copy of a state that the log has reached, on which a rule tries commands. */
+
+import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership/types.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
 
 export type LogRules = Readonly<Record<string, (trial: Trial) => void>>;
 

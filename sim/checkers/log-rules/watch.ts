@@ -4,8 +4,8 @@
  * reaches. Each rule reports under its own name.
  */
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
+import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
 import type { Site } from '../../operations/site/site.ts';
 import { DISK_RULES } from './disks.ts';
 import { HOST_RULES } from './hosts.ts';

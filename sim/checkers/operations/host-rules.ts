@@ -2,7 +2,7 @@
  * Checks what a host asks of the log and what it boots, at the moment it does so. The log or another
  * host often refuses a wrong step, which would hide it from the checkers of outcomes.
  */
-import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import type { Call } from '../../operations/operator/commands.ts';
 import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';

@@ -10,8 +10,8 @@ import type {
   LaunchedQemu,
 } from '../../../src/ports/qemu/launch.ts';
 import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
+import type { MigrationSettings } from '../../../src/ports/vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../../../src/ports/vmm/ram.ts';
-import type { MigrationSettings } from '../../../src/protocols/vmm/settings.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';

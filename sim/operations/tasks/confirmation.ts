@@ -1,5 +1,5 @@
 /** `dwcp vm confirm`, after a recovery or a restore. */
-import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
+import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { SimHost } from '../../world/host.ts';
 import { demand } from '../ending/demand.ts';
 import { printed } from '../operator/hints.ts';

@@ -12,8 +12,8 @@ import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/loc
 import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
 import { requiringMounts } from '../../hypervisors/mounts.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
-import type { RaftLog } from '../../ports/group/raft-log.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
+import type { RaftLog } from '../../protocols/raft/log-storage.ts';
 import { openEraDisk } from '../../storage/era-disk.ts';
 import { FileStorage } from '../../storage/file-storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';

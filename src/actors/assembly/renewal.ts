@@ -2,7 +2,7 @@
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import type { Credentials } from '../../identity/credentials.ts';
 import type { Renewal } from '../../identity/online/renewal.ts';
-import type { OwnershipAnswer } from '../../protocols/ownership/types.ts';
+import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
 import { promised } from '../../util/promised.ts';
 import type { SpawnedNode } from './spawn.ts';

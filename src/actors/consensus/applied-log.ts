@@ -4,10 +4,10 @@
  * reads never go back in time.
  */
 import type { GroupView } from '../../ports/group/ownership.ts';
+import type { EngineName, VmOwnership } from '../../ports/ownership/types.ts';
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { LogPoint, StateDigest } from '../../protocols/consensus/digests.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import type { EngineName, VmOwnership } from '../../protocols/ownership/types.ts';
 import type { LogTail, ReplicaStatus } from './messages.ts';
 
 /** Callbacks that a replica or a follower invokes while it handles its own messages. */

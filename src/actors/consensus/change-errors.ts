@@ -1,6 +1,6 @@
 /** The errors that an operator gets when a cluster change is rejected. */
 import type { GroupMember } from '../../ports/group/group.ts';
-import type { OwnershipRefusal } from '../../protocols/ownership/types.ts';
+import type { OwnershipRefusal } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const REFUSALS: Partial<Record<OwnershipRefusal, string>> = {

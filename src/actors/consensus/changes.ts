@@ -12,10 +12,10 @@ import type {
   MembershipChange,
 } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { HostCommand, OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
-import type { HostCommand, OwnershipAnswer } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';

@@ -3,12 +3,12 @@
  * VM. Reads use the locally applied log, and proposals go to the owner actor.
  */
 import type { ClusterView, GroupView, Ownership } from '../../ports/group/ownership.ts';
-import type { VmHistory } from '../../protocols/ownership/history/types.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../protocols/ownership/types.ts';
+} from '../../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { AppliedLog, OwnershipListener } from './applied-log.ts';

@@ -19,7 +19,7 @@ import {
 import { decodeIntroduction } from './cluster-wire.ts';
 import { damaged, encode, Records } from './record-fields.ts';
 
-/** One start of the agent; see `begin` in `protocols/ownership/types.ts`. */
+/** One start of the agent; see `begin` in `ports/ownership/types.ts`. */
 export interface OwnerBoot {
   readonly bootCount: number;
   readonly nonce: string;

@@ -6,9 +6,9 @@
  *   beginning -> (awaitingUpgrade) -> begun        any -> over
  */
 
+import type { OwnershipAnswer, OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts';
-import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';
 import { identityFrom } from '../../protocols/ownership/upgrade.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';

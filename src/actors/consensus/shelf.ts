@@ -4,6 +4,7 @@
  */
 import type { z } from 'zod';
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { DocumentCommand, OwnershipRefusal } from '../../ports/ownership/types.ts';
 import { LoggedDocument } from '../../protocols/ownership/logged-document.ts';
 import {
   DOCUMENT_BYTES_MAX,
@@ -11,7 +12,6 @@ import {
   type Purpose,
   quotaBytes,
 } from '../../protocols/ownership/quota.ts';
-import type { DocumentCommand, OwnershipRefusal } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import type { Work } from '../../util/slices.ts';

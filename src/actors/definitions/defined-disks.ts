@@ -1,8 +1,9 @@
 /** The disks that a definition writes to. Every start compares those of all running VMs. */
 
+import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
-import { placeOf, type WrittenDisk } from '../../protocols/vmm/disks/written-disks.ts';
+import { placeOf } from '../../protocols/vmm/disks/written-disks.ts';
 import { attempt } from '../../util/steps.ts';
 import { topFilesOf } from './definition.ts';
 import { contentsOf } from './domain-contents.ts';

@@ -15,9 +15,9 @@ import {
 import { contentSchema } from '../../hypervisors/vmm/disks/contents/content.ts';
 import { ramParts } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
+import { DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
 import type { StoredSpec, Template, VmSpec } from '../../ports/vms.ts';
 import { domainFacts } from '../../protocols/libvirt/definition.ts';
-import { DEFINITION_PREFIX } from '../../protocols/ownership/types.ts';
 import { EMPTY_VM, type VmFacts } from '../../protocols/placement/cluster.ts';
 import type { Doubt } from '../../protocols/recovery/unconfirmed.ts';
 import { imageFile } from '../../protocols/vmm/disks/image-names.ts';

@@ -3,9 +3,9 @@
  * starts and migrations look at many domains, so each revision is parsed once.
  */
 import type { DomainSpec } from '../../ports/domains.ts';
+import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
 import { filesWrittenBy, writtenDisks } from '../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
-import type { WrittenDisk } from '../../protocols/vmm/disks/written-disks.ts';
 import { attempt } from '../../util/steps.ts';
 
 export interface DomainContents {

@@ -3,12 +3,12 @@
  * from an operator's request, checks it, and formats it as a `dwcp group` command.
  */
 import type { GroupChange } from '../../ports/group/group.ts';
+import type { Motion } from '../../ports/ownership/types.ts';
 import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
 import { quorumOf } from '../../protocols/consensus/quorum.ts';
 import { namesAfter } from '../../protocols/ownership/charter.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { PBFT_SWITCH_BYTES_MAX } from '../../protocols/ownership/quota.ts';
-import type { Motion } from '../../protocols/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { accept } from '../../util/input/form.ts';
 import { guestName, nodeId } from '../../util/input/name.ts';

@@ -2,9 +2,10 @@
  * Loads this host's stored cluster state at startup: its boot count, its current era (the period
  * with one consensus engine and one log), and that era's log.
  */
+
+import type { EngineName } from '../../ports/ownership/types.ts';
 import type { Regime } from '../../protocols/consensus/hand-over.ts';
 import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
-import type { EngineName } from '../../protocols/ownership/types.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { type Beginning, firstState } from '../consensus/applied-log.ts';
 import type { Engine, OpenedEngine } from '../consensus/engine.ts';

@@ -6,8 +6,8 @@
  */
 import type { GroupChange } from '../../ports/group/group.ts';
 import type { VoterKey } from '../../ports/group/signatures.ts';
+import type { OwnershipAnswer, OwnershipCommand } from '../../ports/ownership/types.ts';
 import { Reputation, reasonToDistrust } from '../../protocols/consensus/reputation.ts';
-import type { OwnershipAnswer, OwnershipCommand } from '../../protocols/ownership/types.ts';
 import {
   type Completion,
   type DwcpError,

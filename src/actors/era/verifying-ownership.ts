@@ -6,12 +6,12 @@
 
 import type { HostRepute } from '../../ports/group/group.ts';
 import type { GroupView, Ownership, RunAttestations } from '../../ports/group/ownership.ts';
-import type { VmHistory } from '../../protocols/ownership/history/types.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../protocols/ownership/types.ts';
+} from '../../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';

@@ -4,9 +4,9 @@
  * before it can receive the log.
  */
 import type { PeerAddress } from '../../api.ts';
+import type { GroupHost } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import type { GroupHost } from '../../protocols/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
 import type { ActorRef } from '../host/system.ts';

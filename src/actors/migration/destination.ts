@@ -12,6 +12,7 @@ import type {
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
+import type { VmOwnership } from '../../ports/ownership/types.ts';
 import {
   type DestinationEffect,
   type DestinationInput,
@@ -21,7 +22,6 @@ import {
 } from '../../protocols/migration/destination.ts';
 import { ReturnLog, type ReturnPiece } from '../../protocols/migration/return-log.ts';
 import type { MigrationTerms } from '../../protocols/migration/types.ts';
-import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';

@@ -7,14 +7,14 @@ import type { dwcp } from '#wire';
 import type { MigrationStatus } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { IncomingGuest } from '../../ports/hypervisor.ts';
-import type { Storage } from '../../ports/storage.ts';
-import type { BulkLink } from '../../ports/transport.ts';
-import type { CommonEffect, CommonInput } from '../../protocols/migration/types.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../protocols/ownership/types.ts';
+} from '../../ports/ownership/types.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { BulkLink } from '../../ports/transport.ts';
+import type { CommonEffect, CommonInput } from '../../protocols/migration/types.ts';
 import { assert, unreachable } from '../../util/assert.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';

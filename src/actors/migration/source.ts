@@ -6,6 +6,7 @@
 import type { dwcp } from '#wire';
 import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
 import { attemptIn, termsOfAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
 import type { PlainOperation } from '../../protocols/migration/source/types.ts';
@@ -16,7 +17,6 @@ import {
   type SourceResult,
 } from '../../protocols/migration/source.ts';
 import type { FrozenCopy } from '../../protocols/ownership/claim.ts';
-import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import { assert } from '../../util/assert.ts';
 import {
   type Completion,

@@ -4,7 +4,7 @@
  */
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
-import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import { firstBeatUs, nextBeatUs } from '../../util/beat.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { encodeRecordValue } from '../migration/records.ts';

@@ -10,13 +10,13 @@ import type {
   MigrationReceipt,
 } from '../../api.ts';
 import type { Guest, GuestDescription, WorkloadReport } from '../../ports/hypervisor.ts';
-import type { StoredRecord } from '../../ports/storage.ts';
-import type { DestinationResult } from '../../protocols/migration/destination.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../protocols/ownership/types.ts';
+} from '../../ports/ownership/types.ts';
+import type { StoredRecord } from '../../ports/storage.ts';
+import type { DestinationResult } from '../../protocols/migration/destination.ts';
 import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';

@@ -1,5 +1,5 @@
 /** The node's actor. It dispatches each message to the table or helper that handles it. */
-import type { OwnershipCommand } from '../../protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { SpawnOptions } from '../host/system.ts';

@@ -8,12 +8,12 @@
  */
 
 import type { Guest } from '../../ports/hypervisor.ts';
-import { copyVerdict, foreignCopyVerdict } from '../../protocols/ownership/custody.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../protocols/ownership/types.ts';
+} from '../../ports/ownership/types.ts';
+import { copyVerdict, foreignCopyVerdict } from '../../protocols/ownership/custody.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
 import type { GuestTable } from './guests.ts';

@@ -2,8 +2,9 @@
  * Adapts PBFT to the consensus engine interface. It replicates the same VM ownership state as Raft,
  * but among hosts that do not trust each other.
  */
-import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
+
 import { AuthorCheck } from '../../protocols/consensus/author-check.ts';
+import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import { succeeded } from '../../util/errors.ts';
 import {
   type Engine,

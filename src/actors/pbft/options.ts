@@ -1,8 +1,8 @@
-import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
 import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';
+import type { Era } from '../../ports/ownership/types.ts';
 import type { AuthoredApplication } from '../../protocols/consensus/application.ts';
 import type { Signer } from '../../protocols/consensus/hand-over.ts';
-import type { Era } from '../../protocols/ownership/types.ts';
+import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import type { PbftLimits, PbftTiming, Signed } from '../../protocols/pbft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';

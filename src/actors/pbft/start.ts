@@ -1,5 +1,5 @@
 /** Runs a standalone PBFT replica, without the rest of the agent. */
-import type { OpenedPbftLog } from '../../ports/group/pbft-log.ts';
+import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import { DiskStorage } from '../../storage/records.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { promised } from '../../util/promised.ts';

@@ -8,8 +8,8 @@
  * the control channel as usual.
  */
 import type { dwcp } from '#wire';
-import type { RaftLog, SnapshotCarrier } from '../../ports/group/raft-log.ts';
 import { STATE_LIMITS } from '../../ports/group/shared-state.ts';
+import type { RaftLog, SnapshotCarrier } from '../../protocols/raft/log-storage.ts';
 import type { SnapshotChunk } from '../../protocols/raft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';

@@ -3,8 +3,9 @@
  * replica. Any other host follows the log through a voter, and gets a replica when an operator
  * promotes it.
  */
-import type { OpenedRaftLog, OpenRaftLog } from '../../ports/group/raft-log.ts';
+
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
+import type { OpenedRaftLog, OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import type { Configuration, Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
 import type { AppliedHooks } from '../consensus/applied-log.ts';

@@ -1,6 +1,7 @@
 /** The mailbox of a Raft replica: the commands that every engine takes, and Raft's own completions. */
-import type { RaftWrite } from '../../ports/group/raft-log.ts';
+
 import type { Hashed } from '../../protocols/consensus/hashing.ts';
+import type { RaftWrite } from '../../protocols/raft/log-storage.ts';
 import type { Input, Snapshot, TimerId } from '../../protocols/raft/types.ts';
 import type { Outcome } from '../../util/errors.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';

@@ -1,10 +1,10 @@
 /** The options of a Raft replica: its identity, its peers, and its disk and network interfaces. */
 import type { dwcp } from '#wire';
-import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { DEFAULT_LIMITS, DEFAULT_TIMING } from '../../protocols/raft/limits.ts';
+import type { OpenedRaftLog } from '../../protocols/raft/log-storage.ts';
 import type { RaftLimits, RaftTiming } from '../../protocols/raft/types.ts';
 import type { LogTail, ReplicaStatus } from '../consensus/messages.ts';
 

@@ -9,8 +9,8 @@
  */
 
 import type { dwcp } from '#wire';
-import type { RaftWrite } from '../../ports/group/raft-log.ts';
 import type { Hashed } from '../../protocols/consensus/hashing.ts';
+import type { RaftWrite } from '../../protocols/raft/log-storage.ts';
 import { createRaft } from '../../protocols/raft/raft.ts';
 import type {
   Command,

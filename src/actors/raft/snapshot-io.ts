@@ -2,8 +2,9 @@
  * Saves, loads, reads and verifies a replica's stored snapshots. Each result comes back to the
  * replica as a message.
  */
-import type { RaftLog } from '../../ports/group/raft-log.ts';
+
 import { type Hashed, hashParts, joinAndHash } from '../../protocols/consensus/hashing.ts';
+import type { RaftLog } from '../../protocols/raft/log-storage.ts';
 import type { Effect, Snapshot } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';

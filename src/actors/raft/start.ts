@@ -1,10 +1,11 @@
 /**
  * Runs a standalone Raft replica of the embedder's application, with real links and a durable log.
  */
-import type { OpenedRaftLog } from '../../ports/group/raft-log.ts';
+
 import type { Application } from '../../protocols/consensus/application.ts';
 import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
 import { founder } from '../../protocols/raft/fresh.ts';
+import type { OpenedRaftLog } from '../../protocols/raft/log-storage.ts';
 import { openRaftLog } from '../../storage/raft-log/open.ts';
 import { systemRandom } from '../../system/random.ts';
 import { sha256Hex } from '../../system/sha256.ts';

@@ -1,9 +1,9 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. None of them starts a VM or gives it an owner. */
 
 import type { DwcpNode } from '../../api.ts';
+import { COLLECTION_LIMITS } from '../../ports/ownership/collections.ts';
 import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.ts';
 import type { VmPorts } from '../../ports/vms.ts';
-import { COLLECTION_LIMITS } from '../../protocols/ownership/collections/types.ts';
 import { hasHadIdentity } from '../../protocols/recovery/record.ts';
 import { needsUpgrade, undefinedVm } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';

@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import type { Random } from '../../ports/random.ts';
+import type { RecoveryReport } from '../../ports/recovery.ts';
 import { Inquiry, type InquiryInput } from '../../protocols/recovery/inquiry.ts';
 import { recover } from '../../protocols/recovery/plan.ts';
 import {
@@ -12,7 +13,7 @@ import {
   silent,
   underPbft,
 } from '../../protocols/recovery/refusal.ts';
-import type { RecoveryReport, Survivor } from '../../protocols/recovery/survivors.ts';
+import type { Survivor } from '../../protocols/recovery/survivors.ts';
 import { doubted } from '../../protocols/recovery/unconfirmed.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';

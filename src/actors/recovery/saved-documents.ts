@@ -1,8 +1,8 @@
 /** The embedder's documents in a backup: how they are saved, checked and written back. */
 import { z } from 'zod';
 import type { DwcpNode } from '../../api.ts';
+import { COLLECTION_LIMITS, type Revision } from '../../ports/ownership/collections.ts';
 import { utf8Length } from '../../protocols/ownership/bytes.ts';
-import { COLLECTION_LIMITS, type Revision } from '../../protocols/ownership/collections/types.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { collectionName, documentName } from '../embedder/documents/arguments.ts';
 import { encodeValue } from '../embedder/documents/values.ts';

@@ -2,8 +2,8 @@
 
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
+import type { VmOwnership } from '../../ports/ownership/types.ts';
 import { type StartVerdict, startVerdict } from '../../protocols/ownership/custody.ts';
-import type { VmOwnership } from '../../protocols/ownership/types.ts';
 import {
   Adopt,
   type AdoptEffect,

@@ -2,13 +2,13 @@
 
 import { withImage } from '../../hypervisors/qemu/launch/replace-image.ts';
 import { refusePassthroughTpm, tpmDirectoryOf } from '../../hypervisors/qemu/tpm/arguments.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { StoredSpec, VmPorts, VmSpec } from '../../ports/vms.ts';
 import {
   type CurrentDisks,
   currentDisks,
   type FollowedDisk,
 } from '../../protocols/ownership/history/current-disks.ts';
-import type { VmHistory } from '../../protocols/ownership/history/types.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { refusalOfUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';

@@ -1,6 +1,7 @@
 /** The actor that brings this host's reports of ended VMs into the log, and runs `RestartLoop`. */
 import type { Ownership } from '../../ports/group/ownership.ts';
-import { isCurrent, type RunEnd } from '../../protocols/ownership/wanted.ts';
+import type { RunEnd } from '../../ports/ownership/wanted.ts';
+import { isCurrent } from '../../protocols/ownership/wanted.ts';
 import type { HostKnowledge, VmCore } from '../../protocols/vms/procedure.ts';
 import {
   CRASHES_MAX,

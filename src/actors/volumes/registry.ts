@@ -14,6 +14,7 @@ import {
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
+import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type {
   FoundVolume,
@@ -23,7 +24,6 @@ import type {
   VolumeHost,
 } from '../../ports/volumes.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
-import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
 import {

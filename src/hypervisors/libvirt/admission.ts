@@ -1,10 +1,11 @@
 /** The admission check for a domain. Each function throws a refusal, or returns warnings. */
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Need, Occasion, UnmetNeed } from '../../ports/vmm/needs.ts';
 import { readLaunch } from '../../protocols/libvirt/launch.ts';
 import { needsAtCutover, needsOf } from '../../protocols/libvirt/needs.ts';
-import { find, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { find, parseXml } from '../../protocols/libvirt/xml.ts';
 import { judgeNeeds } from '../../protocols/vmm/admission.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { readDiskTerms } from '../vmm/disk-terms.ts';

@@ -13,10 +13,10 @@ import type {
 } from '../../ports/hypervisor.ts';
 import { type Begun, MIGRATE_FLAGS, type Snapshot, XML_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { DomainReference, OutgoingNote } from '../../ports/libvirt/host.ts';
+import type { OpenImage } from '../../ports/ownership/history.ts';
 import { isDirect } from '../../protocols/libvirt/direct/terms.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
-import type { OpenImage } from '../../protocols/ownership/history/types.ts';
 import { checkRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';

@@ -10,9 +10,10 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, DomainNote, DomainReference } from '../../ports/libvirt/host.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
-import { findAll, parseXml, textAt, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';

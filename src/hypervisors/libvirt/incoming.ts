@@ -19,6 +19,7 @@ import {
   type Snapshot,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Digests, DigestTable } from '../../ports/memory.ts';
 import type { Remarks } from '../../ports/remarks.ts';
 import type { ByteReceiveEvent, StorageOffer } from '../../ports/transport.ts';
@@ -32,7 +33,7 @@ import {
   cookieText,
   readLaunch,
 } from '../../protocols/libvirt/launch.ts';
-import { formatXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { formatXml } from '../../protocols/libvirt/xml.ts';
 import { writeEndpoint } from '../../protocols/vmm/endpoint.ts';
 import { ReturnPath } from '../../protocols/vmm/return-path.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';

@@ -18,10 +18,11 @@ import {
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { FindUnmet } from '../../ports/vmm/needs.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { writtenFiles } from '../../protocols/libvirt/definition.ts';
-import { formatXml, parseXml, type XmlElement } from '../../protocols/libvirt/xml.ts';
+import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { admitStart } from './admission.ts';

@@ -1,6 +1,6 @@
 /** Validates QEMU's migration settings as they come from a peer or from a file. */
 import { z } from 'zod';
-import type { MigrationSettings } from '../../protocols/vmm/settings.ts';
+import type { MigrationSettings } from '../../ports/vmm/process.ts';
 
 export type { MigrationSettings };
 

@@ -1,10 +1,6 @@
-import type { VmHistory } from '../../protocols/ownership/history/types.ts';
-import type {
-  OwnershipAnswer,
-  OwnershipCommand,
-  VmOwnership,
-} from '../../protocols/ownership/types.ts';
 import type { Completion } from '../../util/errors.ts';
+import type { VmHistory } from '../ownership/history.ts';
+import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
 import type { GroupConsensus } from './group.ts';
 
 /**

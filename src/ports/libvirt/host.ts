@@ -1,6 +1,5 @@
 /** What the libvirt driver needs of its host: libvirtd, processes, notes and QEMU's stream. */
 
-import type { XmlElement } from '../../protocols/libvirt/xml.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
 import type { DomainHook } from '../domains.ts';
@@ -16,6 +15,7 @@ import type { MemoryDigests, RamDigests } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
 import type { DomainRam } from './memory.ts';
+import type { XmlElement } from './xml.ts';
 
 /** A domain's QEMU, as far as libvirtd lets the agent reach it. */
 export type DomainQemu = Omit<

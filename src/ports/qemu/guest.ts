@@ -3,8 +3,6 @@
  * and disks. `process.ts` has the interface to its process.
  */
 
-import type { ImagePlaces } from '../../protocols/vmm/open-images.ts';
-import type { MigrationSettings } from '../../protocols/vmm/settings.ts';
 import type { Completion } from '../../util/errors.ts';
 import type {
   GuestDescription,
@@ -16,6 +14,8 @@ import type {
 import type { DigestKey } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
 import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
+import type { ImagePlaces } from '../vmm/disk-images.ts';
+import type { MigrationSettings } from '../vmm/process.ts';
 import type { MemoryDigests, TrackedRam } from '../vmm/ram.ts';
 import type { DescribedLaunch } from '../vmm/source-disks.ts';
 

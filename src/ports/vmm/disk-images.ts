@@ -155,3 +155,23 @@ export interface PlacedImage {
   /** The backing chain named by the image's own header. */
   readonly backingFiles: readonly string[];
 }
+
+/** A disk that a VM writes to. */
+export interface WrittenDisk {
+  /** A path, or `PROTOCOL:NAME` for a network disk. */
+  readonly location: string;
+  /** The servers of a network disk. Empty if a configuration file names them. */
+  readonly servers: readonly string[];
+  /** The location means the same disk on every host. */
+  readonly isShared: boolean;
+  /** The VM expects other writers, as a node of a guest cluster does. */
+  readonly isShareable: boolean;
+}
+
+export interface ImagePlaces {
+  /** Resolves a relative name against QEMU's working directory. */
+  readonly resolve: (file: string) => string;
+  readonly sharedFiles: ReadonlySet<string>;
+  /** The state directory of the VM's TPM, which the log follows like an image. */
+  readonly tpmDirectory?: string | null;
+}

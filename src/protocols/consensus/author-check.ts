@@ -3,10 +3,11 @@
  * give away another host's VM, claim that another host stopped or received a VM, or consent on
  * another host's behalf.
  */
+
+import type { OwnershipCommand, OwnershipRefusal } from '../../ports/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
 import { decodeCommand, encodeAnswer } from '../ownership/codec.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import type { OwnershipCommand, OwnershipRefusal } from '../ownership/types.ts';
 import type { AuthoredApplication } from './application.ts';
 
 /**

@@ -4,7 +4,7 @@
  */
 import { dwcp } from '#wire';
 import type { VoterKey } from '../../ports/group/signatures.ts';
-import type { EngineName } from '../ownership/types.ts';
+import type { EngineName } from '../../ports/ownership/types.ts';
 import { MEMBERS_MIN, quorumOf } from './quorum.ts';
 
 /**

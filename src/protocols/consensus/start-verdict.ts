@@ -7,7 +7,7 @@
  * Each peer reports what it knows during the link handshake, before any vote can cross that link.
  * So the check adds no waiting, and cannot block a bootstrap or a full cluster restart.
  */
-import type { EngineName } from '../ownership/types.ts';
+import type { EngineName } from '../../ports/ownership/types.ts';
 import { directoryIdOf } from '../ownership/upgrade.ts';
 import { isOtherDirectory, type KnownStart } from './introduction.ts';
 import { weakQuorumOf } from './quorum.ts';

@@ -7,8 +7,9 @@
  * it applied that renewal. So the holder's term ends before anyone takes over, unless the rates of
  * their clocks differ by more than the margin. Guarded writes do not depend on that.
  */
+
+import type { LeaseChange, LeaseRecord } from '../../ports/ownership/collections.ts';
 import { assert } from '../../util/assert.ts';
-import type { LeaseChange, LeaseRecord } from '../ownership/collections/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 
 /** The share of its time to live for which a holder trusts a lease. The rest is the margin. */

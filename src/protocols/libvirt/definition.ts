@@ -1,14 +1,11 @@
 /** What a domain's XML says about its size and the files that it writes to. */
 
 import type { DomainSpec } from '../../ports/domains.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
+import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { EMPTY_VM, type VmFacts } from '../placement/cluster.ts';
-import {
-  type DiskPlace,
-  networkPlace,
-  placeOf,
-  type WrittenDisk,
-} from '../vmm/disks/written-disks.ts';
+import { type DiskPlace, networkPlace, placeOf } from '../vmm/disks/written-disks.ts';
 import { disksOf } from './disks/domain-disks.ts';
 import {
   attributeAt,
@@ -19,7 +16,6 @@ import {
   textAt,
   update,
   withAttributes,
-  type XmlElement,
 } from './xml.ts';
 
 const TPM_STATES = '/var/lib/libvirt/swtpm';

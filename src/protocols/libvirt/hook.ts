@@ -1,9 +1,10 @@
 /** Decides whether libvirt may give a managed domain a QEMU on this host. */
 import type { HookQuestion } from '../../ports/domains.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
+import type { VmOwnership } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import type { VmOwnership } from '../ownership/types.ts';
-import { element, find, withChild, type XmlElement } from './xml.ts';
+import { element, find, withChild } from './xml.ts';
 
 export const MIGRATION_ELEMENT = 'dwcp:migration';
 

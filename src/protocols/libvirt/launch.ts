@@ -2,9 +2,10 @@
 
 import type { GuestDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import type { PortData } from '../../ports/libvirt/host.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
-import { findAll, formatXml, parseXml, update, type XmlElement } from './xml.ts';
+import { findAll, formatXml, parseXml, update } from './xml.ts';
 
 export interface DomainLaunch {
   readonly uuid: string;

@@ -1,16 +1,9 @@
 /** What a domain's XML needs of the host that runs it. */
+
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { FileNeed, InterfaceNeed, Need, Platform } from '../../ports/vmm/needs.ts';
 import { type DomainDisk, disksOf } from './disks/domain-disks.ts';
-import {
-  attributeAt,
-  descendants,
-  find,
-  findAll,
-  formatXml,
-  textAt,
-  update,
-  type XmlElement,
-} from './xml.ts';
+import { attributeAt, descendants, find, findAll, formatXml, textAt, update } from './xml.ts';
 
 export interface Arriving {
   /** The files of the disks that come along. */

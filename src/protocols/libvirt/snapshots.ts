@@ -1,19 +1,10 @@
 /** What the metadata of snapshots and checkpoints says, and what a host accepts of it. */
 import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { DwcpError, outcomeOf } from '../../util/errors.ts';
 import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
-import {
-  attributeAt,
-  element,
-  find,
-  findAll,
-  formatXml,
-  parseXml,
-  textAt,
-  update,
-  type XmlElement,
-} from './xml.ts';
+import { attributeAt, element, find, findAll, formatXml, parseXml, textAt, update } from './xml.ts';
 
 const ROOTS = { snapshot: 'domainsnapshot', checkpoint: 'domaincheckpoint' } as const;
 const PARTS =

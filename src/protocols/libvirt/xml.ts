@@ -2,19 +2,10 @@
  * XML as an immutable tree of plain data. Hand libvirt `formatXml` of a checked tree, never the
  * text that it was parsed from: two parsers could read that text differently.
  */
-import { XmlElement as ParsedElement, parseXml as parse, XmlText } from '@rgrove/parse-xml';
-import { DwcpError } from '../../util/errors.ts';
 
-export interface XmlElement {
-  /** With its prefix, as in `qemu:commandline`. */
-  readonly name: string;
-  readonly attributes: Readonly<Record<string, string>>;
-  readonly children: readonly XmlElement[];
-  /** The text before the first child. Indentation is dropped. */
-  readonly text: string;
-  /** The text that follows this element in its parent. Only `<metadata>` can have any. */
-  readonly tail?: string;
-}
+import { XmlElement as ParsedElement, parseXml as parse, XmlText } from '@rgrove/parse-xml';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
+import { DwcpError } from '../../util/errors.ts';
 
 export const XML_LENGTH_MAX: number = 2 ** 20;
 const DEPTH_MAX = 64;

@@ -19,8 +19,12 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { MigrateOptions } from '../../ports/move.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  VmOwnership,
+} from '../../ports/ownership/types.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
-import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
 
 export type VerifyMode = 'after' | 'strict' | 'off';
 

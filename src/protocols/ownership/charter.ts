@@ -4,12 +4,20 @@
  * a motion; under PBFT it takes a quorum. The deciding vote is the last entry of its era: nothing
  * changes the state after it, so all hosts start the next era from identical bytes.
  */
+
+import type {
+  Consent,
+  EngineName,
+  Era,
+  EraCommand,
+  Motion,
+  OwnershipRefusal,
+} from '../../ports/ownership/types.ts';
 import { isEqual } from '../../util/equal-bytes.ts';
 import { MEMBERS_MIN, quorumOf } from '../consensus/quorum.ts';
 import { type ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readEra, writeConsent, writeEra, writeMotion } from './era-codec.ts';
 import type { HostTable } from './hosts.ts';
-import type { Consent, EngineName, Era, EraCommand, Motion, OwnershipRefusal } from './types.ts';
 
 /** The votes for one proposal to change the consensus engine or its voters, oldest first. */
 export type Backing = [Consent, ...Consent[]];

@@ -4,8 +4,8 @@
  * host. The claim is conditional on the ownership epoch checked here, so a decision based on stale
  * state has no effect.
  */
-import type { VmHistory } from './history/types.ts';
-import type { VmOwnership } from './types.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type { VmOwnership } from '../../ports/ownership/types.ts';
 
 /**
  * The source of a migration keeps its stopped VM process (the frozen copy) after the switchover.

@@ -3,10 +3,6 @@
  * order of the type. A number takes eight bytes, and a name has a one-byte length prefix.
  */
 
-import { ByteReader, ByteWriter } from './bytes.ts';
-import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
-import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
-import { readRan, writeRan } from './history/codec.ts';
 import type {
   DocumentDraft,
   OwnershipAnswer,
@@ -16,7 +12,11 @@ import type {
   ReplacedHost,
   Seat,
   VmOwnership,
-} from './types.ts';
+} from '../../ports/ownership/types.ts';
+import { ByteReader, ByteWriter } from './bytes.ts';
+import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
+import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
+import { readRan, writeRan } from './history/codec.ts';
 import { readEnd, writeEnd } from './wanted.ts';
 
 /** A command's index is its encoded byte, so only append to this list. */

@@ -4,8 +4,8 @@
  * record proves nothing, because the data directory may have been emptied or restored from a
  * backup.
  */
-import type { VmHistory } from './history/types.ts';
-import type { VmOwnership } from './types.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type { VmOwnership } from '../../ports/ownership/types.ts';
 
 /** A host's local record that it runs no process for a VM under this ownership epoch. */
 export interface OffNote {

@@ -5,6 +5,12 @@
  * A change names the revision that it replaces. Under PBFT a change stays a draft until f + 1
  * voters have submitted the same text.
  */
+
+import type {
+  DocumentCommand,
+  DocumentDraft,
+  OwnershipRefusal,
+} from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import type { Charter } from './charter.ts';
 import { readDraft, writeDraft } from './codec.ts';
@@ -12,7 +18,6 @@ import { Drafts } from './drafts.ts';
 import type { HostTable } from './hosts.ts';
 import { LoggedDocument } from './logged-document.ts';
 import { DOCUMENT_BYTES_MAX, FORMAT_3_CHARS_MAX } from './quota.ts';
-import type { DocumentCommand, DocumentDraft, OwnershipRefusal } from './types.ts';
 
 const NOTES_MAX = 4096;
 

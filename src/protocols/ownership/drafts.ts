@@ -1,9 +1,10 @@
 /**
  * Under PBFT, a change of a document stays a draft until f + 1 voters have submitted the same text.
  */
+
+import type { DocumentDraft } from '../../ports/ownership/types.ts';
 import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { HostTable } from './hosts.ts';
-import type { DocumentDraft } from './types.ts';
 
 /** The limit on one voter's drafts, in characters. Beyond it, its oldest drafts are dropped. */
 const SIZE_MAX = 256 << 10;

@@ -3,8 +3,8 @@
  * supporting statements that PBFT requires. It follows the conventions of `codec.ts`.
  */
 import type { VoterKey } from '../../ports/group/signatures.ts';
+import type { Consent, EngineName, Era, Motion, Testimony } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
-import type { Consent, EngineName, Era, Motion, Testimony } from './types.ts';
 
 /** An engine's index is its encoded byte. */
 const ENGINES: readonly EngineName[] = ['raft', 'pbft'];

@@ -6,9 +6,15 @@
  * A host's role is called its seat. A host joins with the seat `none`, and may then become a
  * `learner` and a `voter`. `dismiss` removes a host whatever its role.
  */
+
+import type {
+  GroupHost,
+  HostCommand,
+  Motion,
+  OwnershipRefusal,
+} from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readSeat, writeSeat } from './codec.ts';
-import type { GroupHost, HostCommand, Motion, OwnershipRefusal } from './types.ts';
 
 /**
  * Recently removed hosts are remembered, because the consensus engine must reach them until its own

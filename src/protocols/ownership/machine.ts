@@ -3,22 +3,8 @@
  * It is long because every kind of command meets here.
  */
 
-import { assert } from '../../util/assert.ts';
-import type { Application } from '../consensus/application.ts';
-import { recoveryOf } from '../recovery/record.ts';
-import { ByteReader, ByteWriter } from './bytes.ts';
-import { Charter } from './charter.ts';
-import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
-import { isGuarded } from './collections/codec.ts';
-import { Collections } from './collections/collections.ts';
-import { Leases } from './collections/leases.ts';
-import type { LeaseCommand } from './collections/types.ts';
-import { Documents } from './documents.ts';
-import { VmHistories } from './history/histories.ts';
-import { HostTable } from './hosts.ts';
-import { rule, type VmCommand, type VmRecord } from './rules.ts';
-import { Testimonies } from './testimonies.ts';
-import type { DocumentCommand } from './types.ts';
+import type { LeaseCommand } from '../../ports/ownership/collections.ts';
+import type { DocumentCommand } from '../../ports/ownership/types.ts';
 import {
   DEFINITION_PREFIX,
   type EngineName,
@@ -28,9 +14,24 @@ import {
   type OwnershipRefusal,
   UPGRADED_MARK,
   type VmOwnership,
-} from './types.ts';
+} from '../../ports/ownership/types.ts';
+import type { WantedCommand } from '../../ports/ownership/wanted.ts';
+import { assert } from '../../util/assert.ts';
+import type { Application } from '../consensus/application.ts';
+import { recoveryOf } from '../recovery/record.ts';
+import { ByteReader, ByteWriter } from './bytes.ts';
+import { Charter } from './charter.ts';
+import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
+import { isGuarded } from './collections/codec.ts';
+import { Collections } from './collections/collections.ts';
+import { Leases } from './collections/leases.ts';
+import { Documents } from './documents.ts';
+import { VmHistories } from './history/histories.ts';
+import { HostTable } from './hosts.ts';
+import { rule, type VmCommand, type VmRecord } from './rules.ts';
+import { Testimonies } from './testimonies.ts';
 import { Upgrade } from './upgrade.ts';
-import { type WantedCommand, WantedStates } from './wanted.ts';
+import { WantedStates } from './wanted.ts';
 
 /** These limits affect the result of commands, so they must be the same on every replica. */
 export interface OwnershipLimits {

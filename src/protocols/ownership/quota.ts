@@ -5,7 +5,7 @@
  * The log enforces one limit. A host proposes a change only up to the share of its purpose, so that
  * a cluster which takes no more VMs still has room to keep its VMs running.
  */
-import type { EngineName } from './types.ts';
+import type { EngineName } from '../../ports/ownership/types.ts';
 
 const MIB = 2 ** 20;
 

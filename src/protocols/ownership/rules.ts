@@ -11,7 +11,7 @@ import type {
   OwnershipRefusal,
   Testimony,
   VmOwnership,
-} from './types.ts';
+} from '../../ports/ownership/types.ts';
 
 export interface VmRecord {
   readonly state: VmOwnership;

@@ -4,12 +4,13 @@
  * needs statements from f + 1 voters. Each host has at most one testimony per VM, which bounds the
  * table.
  */
+
+import type { OwnershipRefusal, Testimony, VmOwnership } from '../../ports/ownership/types.ts';
 import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readTestimony, writeTestimony } from './era-codec.ts';
 import type { HostTable } from './hosts.ts';
 import type { VmCommand } from './rules.ts';
-import type { OwnershipRefusal, Testimony, VmOwnership } from './types.ts';
 
 export class Testimonies {
   readonly #hosts: HostTable;

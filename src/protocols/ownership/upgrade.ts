@@ -9,8 +9,9 @@
  * each start, which older releases store without interpreting. An upgrade entry that comes too
  * early is rejected just as older releases reject any unknown command.
  */
+
+import { UPGRADED_MARK } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
-import { UPGRADED_MARK } from './types.ts';
 
 /**
  * Each agent writes a nonce to the replicated log when it starts. This prefix in the nonce shows

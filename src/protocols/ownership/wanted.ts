@@ -3,46 +3,16 @@
  * an operator or its guest ends it. So the log keeps how the VM's last run ended, and what keeps
  * the next from starting. The table exists from data format 4 on.
  */
+
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type { OwnershipRefusal } from '../../ports/ownership/types.ts';
+import {
+  ENDINGS,
+  type Ending,
+  type RunEnd,
+  type WantedCommand,
+} from '../../ports/ownership/wanted.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
-import type { VmHistory } from './history/types.ts';
-import type { OwnershipRefusal } from './types.ts';
-
-/** Of two reports about one run, the later in this list counts. The index is the encoded byte. */
-const ENDINGS = [
-  /** A failover took the VM from its fenced host. The epoch is the one in which it is to start. */
-  'fenced',
-  /** It ended with its host, or while no agent watched it. */
-  'hostDown',
-  /** Its hypervisor has not said whether it shut down or crashed. */
-  'unexplained',
-  /** Its guest powered off, or somebody ended it through its hypervisor. */
-  'shutDown',
-  'crashed',
-  /** It crashed too often to be restarted again. */
-  'crashLoop',
-  /** An operator stopped or released it. */
-  'stopped',
-] as const;
-
-export type Ending = (typeof ENDINGS)[number];
-
-export interface RunEnd {
-  readonly host: string;
-  readonly epoch: number;
-  readonly ending: Ending;
-  /** The boot of `host` in which the run ended, if that is known. */
-  readonly bootId: string | null;
-}
-
-export type WantedCommand =
-  | ({ readonly type: 'ended'; readonly vm: string } & RunEnd)
-  /** Tells every host's status why the VM has not started. */
-  | {
-      readonly type: 'waits';
-      readonly vm: string;
-      readonly host: string;
-      readonly obstacle: string;
-    };
 
 export function isEnding(value: unknown): value is Ending {
   return ENDINGS.includes(value as Ending);

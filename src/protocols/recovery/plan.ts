@@ -6,8 +6,10 @@
  * epoch jumps past any that the absent hosts can have used. The surviving voters all keep their
  * vote, so that of two simultaneous recoveries at most one gets a quorum.
  */
+
+import { DEFINITION_PREFIX, type VmOwnership } from '../../ports/ownership/types.ts';
+import type { RecoveredVm, RecoveryReport } from '../../ports/recovery.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import { DEFINITION_PREFIX, type VmOwnership } from '../ownership/types.ts';
 import {
   FORMER_IDENTITIES_MAX,
   isRecovered,
@@ -16,7 +18,7 @@ import {
   recoveryOf,
 } from './record.ts';
 import { isMember } from './refusal.ts';
-import type { RecoveredVm, RecoveryReport, SurvivingCopy, Survivor } from './survivors.ts';
+import type { SurvivingCopy, Survivor } from './survivors.ts';
 
 /** Far more changes of owner than a survivor can have missed. Epochs have 32 bits on the wire. */
 const EPOCH_GAP = 1_000_000;

@@ -2,8 +2,9 @@
  * What the replicated log remembers of forced recoveries (`dwcp group recover`). It is stored as a
  * document, so it reaches every host with the rest of the state.
  */
+
+import type { VmOwnership } from '../../ports/ownership/types.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import type { VmOwnership } from '../ownership/types.ts';
 
 export interface RecoveryRecord {
   /** The identities that the cluster had before its recoveries, oldest first. */

@@ -2,11 +2,12 @@
  * A definition that was restored from a backup, or that outlived a forced recovery, carries the mark
  * `unconfirmed`. Its VM starts nowhere until an operator has removed the mark.
  */
+
+import { DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import { DEFINITION_PREFIX } from '../ownership/types.ts';
 
 export type Doubt = 'restored' | 'recovered';
 

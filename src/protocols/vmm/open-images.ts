@@ -1,7 +1,8 @@
 /** The writable images of a running VM, from QEMU's answer to `query-block`. */
 
+import type { OpenImage } from '../../ports/ownership/history.ts';
+import type { ImagePlaces } from '../../ports/vmm/disk-images.ts';
 import { readJson } from '../../util/input/json.ts';
-import type { OpenImage } from '../ownership/history/types.ts';
 import { type Fields, fieldsOf, listOf } from './answers.ts';
 import { FILTERS, imageFile } from './disks/image-names.ts';
 
@@ -15,14 +16,6 @@ const PLAIN_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'filename'
 
 /** The TPM among a VM's images. No drive of QEMU's has a space in its name. */
 export const TPM_DRIVE = 'TPM state';
-
-export interface ImagePlaces {
-  /** Resolves a relative name against QEMU's working directory. */
-  readonly resolve: (file: string) => string;
-  readonly sharedFiles: ReadonlySet<string>;
-  /** The state directory of the VM's TPM, which the log follows like an image. */
-  readonly tpmDirectory?: string | null;
-}
 
 export function openImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] {
   const { tpmDirectory: file, sharedFiles } = places;

@@ -1,5 +1,5 @@
 /** QEMU's migration capabilities and parameters. They outlast a migration, and `savevm` and `loadvm` obey them too. */
-import type { QmpArguments } from '../../ports/vmm/process.ts';
+import type { MigrationSettings, Parameter, QmpArguments } from '../../ports/vmm/process.ts';
 import { ask, askAll, command, type Dialogue, offer, type QmpCommand } from './dialogue.ts';
 
 /**
@@ -7,14 +7,6 @@ import { ask, askAll, command, type Dialogue, offer, type QmpCommand } from './d
  * sends all remaining pages at once.
  */
 export const UNLIMITED_DOWNTIME_MS = 2_000_000;
-
-type Parameter = string | number | boolean;
-
-export interface MigrationSettings {
-  readonly capabilities: Readonly<Record<string, boolean>>;
-  /** Only numbers, switches and texts. QEMU cannot unset a parameter that is a list. */
-  readonly parameters: Readonly<Record<string, Parameter>>;
-}
 
 /** The arguments of `announce-self`: five announcements, with growing pauses in milliseconds. */
 export const ANNOUNCE: QmpArguments = { initial: 50, max: 550, rounds: 5, step: 100 };

@@ -4,11 +4,15 @@
  * once its process is gone.
  */
 import type { GuestReference } from '../../ports/hypervisor.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  VmOwnership,
+} from '../../ports/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { StartVerdict } from '../ownership/custody.ts';
-import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 
 export interface Adoptee {

@@ -3,6 +3,14 @@
  * the VM over. A link still appears connected for a few seconds after its peer lost power, so the
  * command waits until the owner answers a ping or the link fails.
  */
+
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  OwnershipRefusal,
+  VmOwnership,
+} from '../../ports/ownership/types.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import {
   type ClaimFacts,
@@ -11,13 +19,6 @@ import {
   type FrozenCopy,
   isCopyInDoubt,
 } from '../ownership/claim.ts';
-import type { VmHistory } from '../ownership/history/types.ts';
-import type {
-  OwnershipAnswer,
-  OwnershipCommand,
-  OwnershipRefusal,
-  VmOwnership,
-} from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 
 export interface ClaimRequest {

@@ -5,11 +5,12 @@
  */
 
 import type { LocalDomain } from '../../ports/domains.ts';
+import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { contestedDisk, placeOf, type WrittenDisk } from '../vmm/disks/written-disks.ts';
+import { contestedDisk, placeOf } from '../vmm/disks/written-disks.ts';
 import { homeOf } from './domains/knowledge.ts';
 import {
   type HostKnowledge,

@@ -3,9 +3,9 @@
  * relies on another host's report that the owner is dead.
  */
 
+import type { VmOwnership } from '../../ports/ownership/types.ts';
 import type { Fencing } from '../../ports/vms.ts';
 import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { VmOwnership } from '../ownership/types.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { FenceProof, HostKnowledge } from './procedure.ts';
 

@@ -6,6 +6,9 @@
 
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GroupView } from '../../ports/group/ownership.ts';
+import type { OwnershipCommand } from '../../ports/ownership/types.ts';
+import type { RunEnd } from '../../ports/ownership/wanted.ts';
+import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec, VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import {
@@ -16,11 +19,8 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import type { OwnershipCommand } from '../ownership/types.ts';
-import type { RunEnd } from '../ownership/wanted.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
-import type { WrittenDisk } from '../vmm/disks/written-disks.ts';
 import type { DomainAction, DomainKnowledge, DomainRead } from './domains/knowledge.ts';
 
 /**

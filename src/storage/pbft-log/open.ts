@@ -1,7 +1,7 @@
 /** The durable log of one PBFT replica, in `pbft/NNN.log`. Each checkpoint starts a new file. */
 
 import type { Disk, DiskFile } from '../../ports/disk.ts';
-import type { OpenedPbftLog, PbftLog } from '../../ports/group/pbft-log.ts';
+import type { OpenedPbftLog, PbftLog } from '../../protocols/pbft/log-storage.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';

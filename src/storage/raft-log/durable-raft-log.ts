@@ -8,10 +8,10 @@
  *   an installed snapshot  a round of its own: the rename, then the batch that drops the log
  */
 import type { Disk } from '../../ports/disk.ts';
-import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../ports/group/raft-log.ts';
 import { reaches } from '../../protocols/raft/damage.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
+import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../protocols/raft/log-storage.ts';
 import type { HardState, PersistSnapshotChunk, Snapshot } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { LogRecord } from './formats/record-format.ts';

@@ -1,7 +1,7 @@
 /** Opens a replica's log, or creates it. See `recovery.ts` for which logs are refused. */
 import type { Disk } from '../../ports/disk.ts';
-import type { OpenedRaftLog, RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { OpenedRaftLog, RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import type { Restored } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';

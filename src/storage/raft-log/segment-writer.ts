@@ -4,7 +4,7 @@
  * headers say was truncated.
  */
 import type { Disk } from '../../ports/disk.ts';
-import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
+import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, type Outcome } from '../../util/errors.ts';
 import { ByteWriter } from './byte-writer.ts';

@@ -1,8 +1,8 @@
 /** The snapshot files: complete snapshots under their names, and at most one partial snapshot. */
 import type { Disk } from '../../ports/disk.ts';
-import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
+import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import type { PersistSnapshotChunk, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';

@@ -3,7 +3,7 @@
  * synced, and that doubt is unacceptable for a vote. The file holds two copies in separate blocks.
  * Both are written before one sync, so either copy alone holds every vote that was sent.
  */
-import type { RaftLogIdentity } from '../../ports/group/raft-log.ts';
+import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import type { ReplicaId, Term } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { MAGIC_STATE, readFileHeader, writeFileHeader } from './formats/file-header.ts';

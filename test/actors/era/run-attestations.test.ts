@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MigrationShell } from '../../../src/actors/migration/shell.ts';
-import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
 import { Group } from '../../sim/agent-group.ts';
 

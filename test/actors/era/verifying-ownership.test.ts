@@ -5,7 +5,7 @@ import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { VerifyingOwnership } from '../../../src/actors/era/verifying-ownership.ts';
 import type { Ownership } from '../../../src/ports/group/ownership.ts';
-import type { EngineName } from '../../../src/protocols/ownership/types.ts';
+import type { EngineName } from '../../../src/ports/ownership/types.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 
 const initialVoters = [...'abcd'];

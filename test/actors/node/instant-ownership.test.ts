@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { InstantOwnership } from './instant-ownership.ts';
 
 const register: OwnershipCommand = { type: 'register', vm: 'vm1', host: 'a' };

@@ -4,13 +4,13 @@
  * proposed.
  */
 import type { GroupView, Ownership } from '../../../src/ports/group/ownership.ts';
-import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
-import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../../src/protocols/ownership/types.ts';
+} from '../../../src/ports/ownership/types.ts';
+import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';
+import type { Motion, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import type { Motion, OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
 
 const BOOTSTRAP = { engine: 'pbft', initialVoters: ['a', 'b', 'c', 'd'] } as const;
 const VM = { vm: 'vm1', epoch: 1 } as const;

@@ -2,12 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import type { LeaseChange, LeaseRecord } from '../../../src/ports/ownership/collections.ts';
 import { Candidacy, type CandidacyEvent } from '../../../src/protocols/elections/candidacy.ts';
 import { Leases } from '../../../src/protocols/ownership/collections/leases.ts';
-import type {
-  LeaseChange,
-  LeaseRecord,
-} from '../../../src/protocols/ownership/collections/types.ts';
 
 const TICK_MS = 10;
 

@@ -4,10 +4,11 @@ import { RamArrivals } from '../../../src/hypervisors/libvirt/direct/incoming.ts
 import { isMerged } from '../../../src/hypervisors/libvirt/real/ram.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { RamOffer } from '../../../src/ports/libvirt/memory.ts';
+import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
 import { chooseArrivalRam } from '../../../src/protocols/libvirt/direct/arrival-ram.ts';
 import { usesBackingDirectory } from '../../../src/protocols/libvirt/direct/backing.ts';
 import { type RamTerms, readRamTerms } from '../../../src/protocols/libvirt/direct/terms.ts';
-import { parseXml, type XmlElement } from '../../../src/protocols/libvirt/xml.ts';
+import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { call } from '../../../src/util/steps.ts';
 
 const GIB = 2 ** 30;

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
 import type { DiskTerms } from '../../../src/ports/vmm/disk-terms.ts';
 import {
   refuseCheckpoints,
@@ -8,7 +9,7 @@ import {
 } from '../../../src/protocols/libvirt/disks/checks.ts';
 import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../src/protocols/libvirt/disks/placement.ts';
-import { parseXml, type XmlElement } from '../../../src/protocols/libvirt/xml.ts';
+import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/vmm/disks/outgoing.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { copiedDisk } from '../../disks/images.ts';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
+import type { VmHistory } from '../../../src/ports/ownership/history.ts';
 import { localFiles, withLastingTpm } from '../../../src/protocols/libvirt/definition.ts';
-import type { VmHistory } from '../../../src/protocols/ownership/history/types.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FindWriters } from '../../../src/protocols/vms/disk-writers.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';

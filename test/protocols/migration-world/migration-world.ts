@@ -4,6 +4,8 @@
  * breaks, who crashes, when the quorum is lost, and when the operator acts. Only records, the log
  * and the guest's copies survive an agent's crash.
  */
+
+import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership/types.ts';
 import type {
   DestinationEffect,
   DestinationInput,
@@ -20,7 +22,6 @@ import type {
   MigrationRecord,
   MigrationTerms,
 } from '../../../src/protocols/migration/types.ts';
-import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { Agenda } from './agenda.ts';
 import { DestinationSide } from './destination-side.ts';

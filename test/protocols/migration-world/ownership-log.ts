@@ -3,12 +3,13 @@
  * in the same order at its own pace, and replays from the start after a restart. The world
  * schedules every step.
  */
-import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
-} from '../../../src/protocols/ownership/types.ts';
+} from '../../../src/ports/ownership/types.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import type { HostName } from './guest-model.ts';
 

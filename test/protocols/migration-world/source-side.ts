@@ -3,6 +3,7 @@
  * session.
  */
 import { PAGE_DIGEST_BYTES, PAGE_HASH_KEY_BYTES } from '../../../src/ports/memory.ts';
+import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership/types.ts';
 import {
   type SourceEffect,
   type SourceInput,
@@ -10,7 +11,6 @@ import {
   type Verification,
 } from '../../../src/protocols/migration/source.ts';
 import type { FenceRecord } from '../../../src/protocols/migration/types.ts';
-import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
 import { failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import { GONE, REFERENCE, STALLED, type WorldOptions } from './migration-script.ts';
 import type { MigrationWorld } from './migration-world.ts';

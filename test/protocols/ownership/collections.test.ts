@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
-import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
-import { CallQueue } from '../../../src/protocols/ownership/collections/call-queue.ts';
 import {
   type BatchCommand,
   COLLECTION_LIMITS,
   type DocumentWrite,
-} from '../../../src/protocols/ownership/collections/types.ts';
+} from '../../../src/ports/ownership/collections.ts';
+import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
+import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { CallQueue } from '../../../src/protocols/ownership/collections/call-queue.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 import { recover } from '../../../src/protocols/recovery/plan.ts';

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
-import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import {
   type EngineName,
   type OwnershipCommand,
   UPGRADED_MARK,
-} from '../../../src/protocols/ownership/types.ts';
+} from '../../../src/ports/ownership/types.ts';
+import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd'];
 

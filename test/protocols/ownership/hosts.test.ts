@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
 
 const learner = (host: string, replaces: string | null = null): OwnershipCommand => ({
   type: 'seat',

@@ -4,14 +4,14 @@ import fc from 'fast-check';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { encodeIntroduction } from '../../../src/actors/consensus/cluster-wire.ts';
 import { Gatekeeper } from '../../../src/actors/consensus/gatekeeper.ts';
-import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import {
   type BatchCommand,
   LEASE_LIMITS,
   type LeaseChange,
   type LeaseCommand,
   type LeaseId,
-} from '../../../src/protocols/ownership/collections/types.ts';
+} from '../../../src/ports/ownership/collections.ts';
+import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { identityFrom, isIdentity, nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 import { recover } from '../../../src/protocols/recovery/plan.ts';

@@ -1,9 +1,9 @@
 /** An upgraded log, with helpers for the commands of one VM's lifecycle. */
 import assert from 'node:assert/strict';
+import type { OpenImage } from '../../../src/ports/ownership/history.ts';
+import type { EngineName, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
-import type { OpenImage } from '../../../src/protocols/ownership/history/types.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import type { EngineName, OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd'];

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership/types.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import type { OwnershipCommand, VmOwnership } from '../../../src/protocols/ownership/types.ts';
 
 const register: OwnershipCommand = { type: 'register', vm: 'vm1', host: 'a' };
 const prepare: OwnershipCommand = {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { type EngineName, UPGRADED_MARK } from '../../../src/ports/ownership/types.ts';
 import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { type EngineName, UPGRADED_MARK } from '../../../src/protocols/ownership/types.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 
 const INITIAL_VOTERS = ['a', 'b', 'c', 'd'];

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
+import type { Ending } from '../../../src/ports/ownership/wanted.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { DEFINITION_PREFIX } from '../../../src/protocols/ownership/types.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
-import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
 import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';

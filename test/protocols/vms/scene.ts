@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { definedDisks } from '../../../src/actors/definitions/defined-disks.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
+import type { RunEnd } from '../../../src/ports/ownership/wanted.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import type { RunEnd } from '../../../src/protocols/ownership/wanted.ts';
 import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
 import type { LoggedDomain } from '../../../src/protocols/vms/domains/knowledge.ts';
 import type {

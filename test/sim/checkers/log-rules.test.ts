@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Trial } from '../../../sim/checkers/log-rules/trial.ts';
 import { LOG_RULES } from '../../../sim/checkers/log-rules/watch.ts';
-import type { OwnershipCommand } from '../../../src/protocols/ownership/types.ts';
+import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { installedNode } from './installed-node.ts';
 
 type Bug = (trial: Trial) => void;

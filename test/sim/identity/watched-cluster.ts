@@ -5,7 +5,7 @@ import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import type { Protocol } from '../../../src/actors/protocols.ts';
 import { nobody } from '../../../src/actors/router.ts';
 import type { ClusterView } from '../../../src/ports/group/ownership.ts';
-import type { EngineName, OwnershipAnswer } from '../../../src/protocols/ownership/types.ts';
+import type { EngineName, OwnershipAnswer } from '../../../src/ports/ownership/types.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
 

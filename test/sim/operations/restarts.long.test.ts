@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import { EndReports } from '../../../src/actors/node/custody/end-reports.ts';
-import type { Ending } from '../../../src/protocols/ownership/wanted.ts';
+import type { Ending } from '../../../src/ports/ownership/wanted.ts';
 import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 
 function firstViolation(): string {

@@ -1,6 +1,6 @@
 /** The changes that this host applies to the embedder's documents, across snapshots and eras. */
 import { type Observable, Subject } from 'rxjs';
-import type { Revision } from '../../../protocols/ownership/collections/types.ts';
+import type { Revision } from '../../../ports/ownership/collections.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 
 export interface KeyChange {

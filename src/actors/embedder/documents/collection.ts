@@ -14,7 +14,7 @@ import type {
   LeaseId,
   Revision,
   WriteResult,
-} from '../../../protocols/ownership/collections/types.ts';
+} from '../../../ports/ownership/collections.ts';
 import { DwcpError, outcomeOf } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import { isKnownToBeOver } from '../elections/term.ts';

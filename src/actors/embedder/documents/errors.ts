@@ -1,11 +1,12 @@
 /** The errors of `node.documents`. `what` names the call, such as `write the document "a" of "b"`. */
-import { QUEUE_LIMITS } from '../../../protocols/ownership/collections/call-queue.ts';
+
 import {
   COLLECTION_LIMITS,
   type DocumentWrite,
   type LeaseId,
   type WriteResult,
-} from '../../../protocols/ownership/collections/types.ts';
+} from '../../../ports/ownership/collections.ts';
+import { QUEUE_LIMITS } from '../../../protocols/ownership/collections/call-queue.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 

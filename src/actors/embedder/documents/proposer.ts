@@ -6,9 +6,10 @@
  * A batch is proposed without a time limit, so that abandoned batches cannot pile up in the engine.
  * It is held back while there is no leader, so that a call that times out then is never applied.
  */
+
+import type { WriteResult } from '../../../ports/ownership/collections.ts';
+import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { CallQueue, type QueuedCall } from '../../../protocols/ownership/collections/call-queue.ts';
-import type { WriteResult } from '../../../protocols/ownership/collections/types.ts';
-import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
 import {
   type Completion,
   type DwcpError,

@@ -1,5 +1,5 @@
 /** Converts between the embedder's values and the JSON text that the log stores. */
-import { COLLECTION_LIMITS } from '../../../protocols/ownership/collections/types.ts';
+import { COLLECTION_LIMITS } from '../../../ports/ownership/collections.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { textOf } from '../actors/codec.ts';

@@ -1,12 +1,12 @@
 /** The shell of one `Candidacy`: it gives the core the time and the log, and runs the callback. */
 import type { Term } from '../../../api.ts';
 import type { Timer } from '../../../ports/clock.ts';
+import type { LeaseRecord } from '../../../ports/ownership/collections.ts';
 import {
   Candidacy,
   type CandidacyEffect,
   type CandidacyEvent,
 } from '../../../protocols/elections/candidacy.ts';
-import type { LeaseRecord } from '../../../protocols/ownership/collections/types.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import { handlerFailed } from '../guarded.ts';

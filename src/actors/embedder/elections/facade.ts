@@ -1,8 +1,8 @@
 /** `node.elect`: checks the arguments, and keeps one candidate for each name. */
 import type { ElectOptions, Term } from '../../../api.ts';
 import type { Timer } from '../../../ports/clock.ts';
+import { LEASE_LIMITS } from '../../../ports/ownership/collections.ts';
 import { CLEAN_UP_US } from '../../../protocols/elections/candidacy.ts';
-import { LEASE_LIMITS } from '../../../protocols/ownership/collections/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { accept, callable, type Form, record } from '../../../util/input/form.ts';
 import { whole } from '../../../util/input/number.ts';

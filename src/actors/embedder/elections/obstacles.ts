@@ -1,5 +1,5 @@
 /** What keeps a host from proposing a change of a lease. */
-import { LEASE_LIMITS, type LeaseChange } from '../../../protocols/ownership/collections/types.ts';
+import { LEASE_LIMITS, type LeaseChange } from '../../../ports/ownership/collections.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 

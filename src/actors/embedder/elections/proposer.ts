@@ -3,7 +3,7 @@
  * They take one place in the host's queue for the log, apart from that of the calls on documents.
  */
 import type { Timer } from '../../../ports/clock.ts';
-import { LEASE_LIMITS, type LeaseChange } from '../../../protocols/ownership/collections/types.ts';
+import { LEASE_LIMITS, type LeaseChange } from '../../../ports/ownership/collections.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import { obstacleTo } from './obstacles.ts';

@@ -1,6 +1,7 @@
 /** Builds the error for a refused `dwcp vm claim`, with a hint on what the operator can do. */
+
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { ClaimRefusal } from '../../../protocols/ownership/claim.ts';
-import type { VmOwnership } from '../../../protocols/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { nothingToClaim } from '../../migration/shell.ts';

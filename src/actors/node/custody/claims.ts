@@ -4,8 +4,8 @@
  * claim may resume a VM that a migration left frozen.
  */
 import type { ClaimReceipt } from '../../../api.ts';
+import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
-import type { OwnershipAnswer } from '../../../protocols/ownership/types.ts';
 import {
   Claim,
   type ClaimEffect,

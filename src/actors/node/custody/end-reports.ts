@@ -2,13 +2,10 @@
  * This host's reports of how its VMs ended, until the log has them. They are durable, because a VM
  * may end without a quorum, or in a cluster whose data format has no wanted states yet.
  */
+
+import type { Ending, RunEnd } from '../../../ports/ownership/wanted.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import {
-  type Ending,
-  isEnding,
-  type RunEnd,
-  supersedes,
-} from '../../../protocols/ownership/wanted.ts';
+import { isEnding, supersedes } from '../../../protocols/ownership/wanted.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 

@@ -5,9 +5,9 @@
  * copy.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { Storage, StoredRecord } from '../../../ports/storage.ts';
 import type { OffNote } from '../../../protocols/ownership/custody.ts';
-import type { VmOwnership } from '../../../protocols/ownership/types.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 

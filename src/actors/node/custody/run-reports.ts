@@ -6,7 +6,7 @@
 
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
-import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
+import type { OpenImage } from '../../../ports/ownership/history.ts';
 import { firstBeatUs } from '../../../util/beat.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';

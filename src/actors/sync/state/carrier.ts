@@ -4,7 +4,7 @@
  * them.
  */
 import { join } from 'node:path';
-import type { OpenRaftLog, SnapshotCarrier } from '../../../ports/group/raft-log.ts';
+import type { OpenRaftLog, SnapshotCarrier } from '../../../protocols/raft/log-storage.ts';
 import { FileShelf } from '../../../transports/state/file-shelf.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';

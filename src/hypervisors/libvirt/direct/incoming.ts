@@ -4,6 +4,7 @@ import type { GuestDescription, IncomingOptions } from '../../../ports/hyperviso
 import { type DomainId, type LibvirtConnection, XML_FLAGS } from '../../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../../ports/libvirt/host.ts';
 import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { Remarks } from '../../../ports/remarks.ts';
 import {
   type ArrivalFacts,
@@ -17,7 +18,7 @@ import {
   usesBackingDirectory,
 } from '../../../protocols/libvirt/direct/backing.ts';
 import { readRamTerms } from '../../../protocols/libvirt/direct/terms.ts';
-import { parseXml, type XmlElement } from '../../../protocols/libvirt/xml.ts';
+import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { attempt, call, type Steps } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 

@@ -6,9 +6,9 @@ import type {
   OutgoingMigration,
   OutgoingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { checkMayGain, deviceObstacle } from '../../../protocols/libvirt/direct/backing.ts';
 import type { RamTerms } from '../../../protocols/libvirt/direct/terms.ts';
-import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { unholdable } from '../../../protocols/migration/unholdable.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';

@@ -7,13 +7,13 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { DiskSpace } from '../../../ports/remarks.ts';
 import type { RecordedImages } from '../../../ports/vmm/disk-images.ts';
 import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import { refuseUnnamed } from '../../../protocols/libvirt/disks/checks.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../protocols/libvirt/disks/placement.ts';
-import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { refuseStale } from '../../../protocols/vmm/disks/records.ts';
 import { isOversized } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';

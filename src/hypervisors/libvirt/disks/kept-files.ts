@@ -1,6 +1,6 @@
 import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
 import { readDiskTerms } from '../../vmm/disk-terms.ts';
 
 /** The files of the domain's disks that a migration does not copy. */

@@ -10,6 +10,8 @@ import type {
   OutgoingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
+import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
@@ -22,8 +24,6 @@ import {
   disksOf,
   nvramFilesOf,
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import type { XmlElement } from '../../../protocols/libvirt/xml.ts';
-import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
 import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { nodesIn } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';

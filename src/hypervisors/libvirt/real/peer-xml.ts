@@ -5,6 +5,7 @@ import {
   type DomainId,
   type LibvirtSettings,
 } from '../../../ports/libvirt/daemon.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DEFAULT_NETWORK, type QemuSettings } from '../../../ports/vmm/host.ts';
 import {
   checkDomainXml,
@@ -19,14 +20,7 @@ import {
   refuseOtherPath,
   volumeOf,
 } from '../../../protocols/libvirt/disks/pool-volumes.ts';
-import {
-  attributeAt,
-  descendants,
-  find,
-  findAll,
-  textAt,
-  type XmlElement,
-} from '../../../protocols/libvirt/xml.ts';
+import { attributeAt, descendants, find, findAll, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readPools } from '../../libvirt-pools.ts';

@@ -1,12 +1,8 @@
 /** Asks libvirtd for the networks, pools, secrets and CPU that a domain needs. Changes nothing. */
+
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { HostNeed, LibvirtNeed, Platform } from '../../../ports/vmm/needs.ts';
-import {
-  attributeAt,
-  findAll,
-  parseXml,
-  textAt,
-  type XmlElement,
-} from '../../../protocols/libvirt/xml.ts';
+import { attributeAt, findAll, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { promised } from '../../../util/promised.ts';

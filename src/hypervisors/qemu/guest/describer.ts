@@ -9,10 +9,10 @@ import type {
   MigrationRequestOptions,
 } from '../../../ports/hypervisor.ts';
 import type { RamProbe } from '../../../ports/qemu/guest.ts';
+import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { unholdable } from '../../../protocols/migration/unholdable.ts';
 import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
-import type { MigrationSettings } from '../../../protocols/vmm/settings.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';

@@ -16,8 +16,8 @@ import type {
   PreflightOptions,
   WorkloadReport,
 } from '../../../ports/hypervisor.ts';
-import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import type { OpenImage } from '../../../protocols/ownership/history/types.ts';
+import type { OpenImage } from '../../../ports/ownership/history.ts';
+import type { MigrationSettings, QemuProcess } from '../../../ports/vmm/process.ts';
 import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
 import {
   RunState,
@@ -28,7 +28,6 @@ import {
 import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { openImages } from '../../../protocols/vmm/open-images.ts';
-import type { MigrationSettings } from '../../../protocols/vmm/settings.ts';
 import { checkRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';

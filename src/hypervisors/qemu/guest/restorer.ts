@@ -2,6 +2,8 @@
  * Restores QEMU's migration settings after a migration. The original values are saved in the run
  * directory before the first change, so that a restarted agent can restore them too.
  */
+
+import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { Phases, type Transitions } from '../../../protocols/phases.ts';
 import {
   originalSettings,
@@ -9,7 +11,7 @@ import {
   settingsToSave,
 } from '../../../protocols/qemu/source/saved-settings.ts';
 import { ask } from '../../../protocols/vmm/dialogue.ts';
-import { type MigrationSettings, readSettings } from '../../../protocols/vmm/settings.ts';
+import { readSettings } from '../../../protocols/vmm/settings.ts';
 import { isOver, migrationInfo } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';

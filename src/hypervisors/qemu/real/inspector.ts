@@ -9,10 +9,10 @@ import type {
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
 import type { QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
+import type { ImagePlaces } from '../../../ports/vmm/disk-images.ts';
 import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
-import type { ImagePlaces } from '../../../protocols/vmm/open-images.ts';
 import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';

@@ -5,6 +5,7 @@
 
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
+import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { MemoryDigests, TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
   bitmapsIn,
@@ -13,7 +14,7 @@ import {
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { ask } from '../../../protocols/vmm/dialogue.ts';
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { asksToWait, type MigrationSettings } from '../../../protocols/vmm/settings.ts';
+import { asksToWait } from '../../../protocols/vmm/settings.ts';
 import {
   awaitsSwitchover,
   chooseDataPath,

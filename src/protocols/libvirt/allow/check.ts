@@ -8,9 +8,10 @@ import {
   LIBVIRT_FEATURES,
   type LibvirtAllowed,
 } from '../../../ports/libvirt/daemon.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isBelow, pathRefusal, refusal } from '../../vmm/allow-list.ts';
-import { attributeAt, descendants, find, findAll, type XmlElement } from '../xml.ts';
+import { attributeAt, descendants, find, findAll } from '../xml.ts';
 import { FEATURES, liftsProfile } from './features.ts';
 import {
   DEVICES,

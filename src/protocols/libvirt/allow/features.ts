@@ -1,6 +1,6 @@
 /** What reaches beyond the VM, and so needs an entry in `libvirt.allow.features`. */
 import type { LibvirtFeature } from '../../../ports/libvirt/daemon.ts';
-import type { XmlElement } from '../xml.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 
 interface Feature {
   /** Completes "the VM has". */

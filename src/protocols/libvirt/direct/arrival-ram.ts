@@ -3,8 +3,9 @@
  * its definition stays as it is, and says what to go back to.
  */
 import type { RamOffer } from '../../../ports/libvirt/memory.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { attributeAt, type XmlElement } from '../xml.ts';
+import { attributeAt } from '../xml.ts';
 import {
   checkRoom,
   choosesBacking,

@@ -1,17 +1,9 @@
 /** What a domain's XML says about its RAM, and how the domain gains shared RAM when it migrates. */
 import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import {
-  attributeAt,
-  element,
-  find,
-  findAll,
-  textAt,
-  update,
-  withChild,
-  type XmlElement,
-} from '../xml.ts';
+import { attributeAt, element, find, findAll, textAt, update, withChild } from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
 const NUMA_BACKENDS = 5.2;

@@ -1,11 +1,12 @@
 /** The reasons why a domain's disks cannot migrate. */
+
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { protocolViolation } from '../../migration/errors.ts';
 import { isOurs } from '../../vmm/disks/bitmaps.ts';
 import type { BlockNode } from '../../vmm/disks/block-nodes.ts';
 import { notCopied } from '../../vmm/disks/selection.ts';
-import type { XmlElement } from '../xml.ts';
 import { diskFilesOf, disksOf } from './domain-disks.ts';
 
 /** Throws for a writable disk that is neither copied nor known to be shared. */

@@ -1,6 +1,8 @@
 /** The disks in a domain's XML. */
+
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { cephName, monitorAddress } from '../../vmm/disks/ceph-names.ts';
-import { attributeAt, find, findAll, type XmlElement } from '../xml.ts';
+import { attributeAt, find, findAll } from '../xml.ts';
 
 export interface DomainDisk {
   /** libvirt's name for the disk, such as `vda`. */

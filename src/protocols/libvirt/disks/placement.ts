@@ -1,8 +1,9 @@
 /** Rewrites a domain's XML, so that it names the images into which its disks were copied. */
 
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { element, find, update, withAttributes, withChild, type XmlElement } from '../xml.ts';
+import { element, find, update, withAttributes, withChild } from '../xml.ts';
 import { diskOf } from './domain-disks.ts';
 import { volumeOf } from './pool-volumes.ts';
 

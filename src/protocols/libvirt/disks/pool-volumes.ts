@@ -2,9 +2,11 @@
  * Disks of `type='volume'`, which name a pool instead of a path. dwcp adds a volume's place to its
  * `<source>`, where libvirt ignores it. So every host can treat it like any other disk.
  */
+
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { descendants, find, findAll, update, withAttributes, type XmlElement } from '../xml.ts';
+import { descendants, find, findAll, update, withAttributes } from '../xml.ts';
 
 export interface Pool {
   readonly name: string;

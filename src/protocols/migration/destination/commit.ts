@@ -5,8 +5,12 @@
  */
 
 import type { GuestReference } from '../../../ports/hypervisor.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  VmOwnership,
+} from '../../../ports/ownership/types.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../../ownership/types.ts';
 import { isRefusal } from '../../vmm/machine.ts';
 import { protocolViolation } from '../errors.ts';
 import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';

@@ -3,8 +3,9 @@
  * destination keeps the received pages a little longer than the source waits for the link, so that
  * the source times out first and records the abort in the replicated log.
  */
+
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { VmOwnership } from '../../ownership/types.ts';
 import { isReattachable } from '../types.ts';
 import { beginDiscard, fail } from './discard.ts';
 import { loseTransfer, mayHandOn } from './loss.ts';

@@ -2,9 +2,9 @@
  * The state and the effect queue that all parts of the migration destination's state machine share.
  */
 import type { GuestReference } from '../../../ports/hypervisor.ts';
+import type { OwnershipCommand } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import type { OwnershipCommand } from '../../ownership/types.ts';
 import { isComparedAfterwards, pageCountOf } from '../page-space.ts';
 import type { MigrationMessage, MigrationTerms } from '../types.ts';
 import type {

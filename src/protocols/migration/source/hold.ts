@@ -7,8 +7,8 @@
  * again, because its copy may have taken hours.
  */
 import { HOLD_INTERVAL_MS } from '../../../ports/move.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import type { OwnershipAnswer, VmOwnership } from '../../ownership/types.ts';
 import type { LadderRound } from '../ladder.ts';
 import { fail } from './abort.ts';
 import type { HoldState } from './hold-state.ts';

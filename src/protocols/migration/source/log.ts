@@ -1,6 +1,7 @@
 /** The source's commands for the replicated log, and the errors for their refusals. */
+
+import type { OwnershipAnswer, OwnershipCommand } from '../../../ports/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { OwnershipAnswer, OwnershipCommand } from '../../ownership/types.ts';
 import type { SourceState } from './state.ts';
 
 export function prepareCommand(state: SourceState): OwnershipCommand {

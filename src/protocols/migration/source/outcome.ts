@@ -12,9 +12,9 @@
  * record only makes the source propose the abort.
  */
 
+import type { VmHistory } from '../../../ports/ownership/history.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import type { VmHistory } from '../../ownership/history/types.ts';
-import type { OwnershipAnswer, VmOwnership } from '../../ownership/types.ts';
 import { isRecovered } from '../../recovery/record.ts';
 import { isComparedAfterwards } from '../page-space.ts';
 import { awaitChoice, needsChoice } from './claimed-copy.ts';

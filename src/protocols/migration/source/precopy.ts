@@ -3,9 +3,9 @@
  * is paused and all memory is sent.
  */
 import type { OutgoingMigration, RoundReport } from '../../../ports/hypervisor.ts';
+import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import type { OwnershipAnswer } from '../../ownership/types.ts';
 import type { LadderDecision } from '../ladder.ts';
 import {
   isReattachable,

@@ -13,8 +13,8 @@
  */
 
 import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
+import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import type { OwnershipAnswer } from '../../ownership/types.ts';
 import { protocolViolation } from '../errors.ts';
 import { memoryPagesOf } from '../page-space.ts';
 import {

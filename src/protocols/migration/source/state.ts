@@ -5,10 +5,10 @@
 
 import type { HandoverSteps } from '../../../ports/handover.ts';
 import type { DigestKey, DigestRun } from '../../../ports/memory.ts';
+import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { Interval } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { VmHistory } from '../../ownership/history/types.ts';
 import { ConvergenceLadder } from '../ladder.ts';
 import { pageCountOf, type Stretch, stretchesOf } from '../page-space.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';

@@ -7,8 +7,8 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DigestKey, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/move.ts';
+import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import type { VmHistory } from '../../ownership/history/types.ts';
 import type { LadderHelp } from '../ladder.ts';
 import type { CommonEffect, CommonInput, FenceRecord, MigrationTerms } from '../types.ts';
 

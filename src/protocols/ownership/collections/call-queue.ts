@@ -3,9 +3,10 @@
  * one batch is open at a time. The embedder therefore takes a single place among the host's
  * proposals, and one receipt per host is enough to recognize a repeated batch.
  */
+
+import { COLLECTION_LIMITS, type DocumentWrite } from '../../../ports/ownership/collections.ts';
 import { assert } from '../../../util/assert.ts';
 import { utf8Length } from '../bytes.ts';
-import { COLLECTION_LIMITS, type DocumentWrite } from './types.ts';
 
 export const QUEUE_LIMITS = { calls: 4096, bytes: 16_777_216 } as const;
 /** Half of the largest command that both engines accept. */

@@ -1,6 +1,5 @@
 /** The binary encoding of the embedder's documents and leases. It follows the conventions of `../codec.ts`. */
-import { type ByteReader, type ByteWriter, utf8Length } from '../bytes.ts';
-import type { DocumentDraft } from '../types.ts';
+
 import {
   type BatchCommand,
   type BatchReceipt,
@@ -9,7 +8,9 @@ import {
   LEASE_LIMITS,
   type LeaseChange,
   type LeaseCommand,
-} from './types.ts';
+} from '../../../ports/ownership/collections.ts';
+import type { DocumentDraft } from '../../../ports/ownership/types.ts';
+import { type ByteReader, type ByteWriter, utf8Length } from '../bytes.ts';
 
 /** A verdict's index is its encoded byte. */
 const VERDICTS = ['written', 'conflict', 'full', 'notVouched', 'otherSeat', 'leaseLost'] as const;

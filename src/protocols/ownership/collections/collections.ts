@@ -5,12 +5,7 @@
  * A write is not idempotent, and the engines' sessions do not outlast an era. So the state keeps a
  * receipt for each host's latest batch, and ignores that batch and all earlier ones from then on.
  */
-import { type ByteReader, ByteWriter, utf8Length } from '../bytes.ts';
-import type { Charter } from '../charter.ts';
-import { Drafts } from '../drafts.ts';
-import type { HostTable } from '../hosts.ts';
-import { readLongDraft, readReceipt, writeLongDraft, writeReceipt } from './codec.ts';
-import type { Leases } from './leases.ts';
+
 import {
   type BatchCommand,
   type BatchId,
@@ -21,7 +16,13 @@ import {
   RECOVERY_GAP,
   type Revision,
   type WriteResult,
-} from './types.ts';
+} from '../../../ports/ownership/collections.ts';
+import { type ByteReader, ByteWriter, utf8Length } from '../bytes.ts';
+import type { Charter } from '../charter.ts';
+import { Drafts } from '../drafts.ts';
+import type { HostTable } from '../hosts.ts';
+import { readLongDraft, readReceipt, writeLongDraft, writeReceipt } from './codec.ts';
+import type { Leases } from './leases.ts';
 
 export class Collections {
   /** Called for each change, in log order. A snapshot reports only its net changes. */

@@ -5,7 +5,7 @@
  * long enough, and every renewal makes a new revision. A token is the revision that began a term,
  * so none is used twice.
  */
-import type { ByteReader, ByteWriter } from '../bytes.ts';
+
 import {
   LEASE_LIMITS,
   type LeaseChange,
@@ -13,7 +13,8 @@ import {
   type LeaseId,
   type LeaseRecord,
   RECOVERY_GAP,
-} from './types.ts';
+} from '../../../ports/ownership/collections.ts';
+import type { ByteReader, ByteWriter } from '../bytes.ts';
 
 export interface LeaseSurroundings {
   readonly clusterId: () => string | null;

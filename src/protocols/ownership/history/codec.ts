@@ -2,8 +2,14 @@
  * The binary encoding of VM histories, and of the `ran` command with which an owner reports the
  * images that its VM has open.
  */
+
+import type {
+  CurrentImage,
+  OpenImage,
+  RanCommand,
+  VmHistory,
+} from '../../../ports/ownership/history.ts';
 import type { ByteReader, ByteWriter } from '../bytes.ts';
-import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
 
 export function writeRan(writer: ByteWriter, { vm, epoch, host, images }: RanCommand): ByteWriter {
   writer.name(vm).number(epoch).name(host);

@@ -3,7 +3,7 @@
  * when it was written. Snapshots and migrations may have redirected the VM's writes to other files
  * since, and the VM's history in the log names those.
  */
-import type { CurrentImage, VmHistory } from './types.ts';
+import type { CurrentImage, VmHistory } from '../../../ports/ownership/history.ts';
 
 export interface DeclaredDisks {
   readonly sharedFiles: readonly string[];

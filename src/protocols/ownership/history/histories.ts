@@ -3,11 +3,12 @@
  * such as where its current disks are. They must survive the VM's stop and the loss of any host's
  * local records. The table is kept only after the cluster has upgraded to data format 3.
  */
+
+import type { CurrentImage, RanCommand, VmHistory } from '../../../ports/ownership/history.ts';
+import type { OwnershipRefusal, VmOwnership } from '../../../ports/ownership/types.ts';
 import { type ByteReader, ByteWriter } from '../bytes.ts';
-import type { OwnershipRefusal, VmOwnership } from '../types.ts';
 import { readHistory, writeHistory } from './codec.ts';
 import { imagesAfter, isReported } from './images.ts';
-import type { CurrentImage, RanCommand, VmHistory } from './types.ts';
 
 /**
  * Limits on the VM histories. They keep log snapshots small, since each snapshot contains every

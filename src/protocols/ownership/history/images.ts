@@ -1,5 +1,10 @@
 /** Derives a VM's current disk images from its owner's report. */
-import type { CurrentImage, OpenImage, RanCommand, VmHistory } from './types.ts';
+import type {
+  CurrentImage,
+  OpenImage,
+  RanCommand,
+  VmHistory,
+} from '../../../ports/ownership/history.ts';
 
 /**
  * How many of a disk's previous file names are remembered. They serve to match the file named in a

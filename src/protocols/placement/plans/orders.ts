@@ -4,10 +4,11 @@
  * gets a status report. After a restart, the outcome of an order is derived from the VM's process
  * and the replicated log.
  */
+
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { HeldMove, PlacementProblem, PlanGoal } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import type { VmOwnership } from '../../ownership/types.ts';
 import { type MoveOrder, type MoveReport, PASSING } from './plan-run.ts';
 
 export interface OrderedMove extends Omit<MoveOrder, 'from'> {

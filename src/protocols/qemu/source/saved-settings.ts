@@ -1,11 +1,11 @@
 /** Which of QEMU's migration settings are saved before a migration, and put back after it. */
 import type { SavedSettings } from '../../../ports/qemu/guest.ts';
+import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { command, type Dialogue } from '../../vmm/dialogue.ts';
 import {
   ANNOUNCE,
   applySettings,
   filtered,
-  type MigrationSettings,
   OWN_CAPABILITIES,
   OWN_PARAMETERS,
   readSettings,

@@ -5,9 +5,9 @@
  * learner. Once it has caught up, it is marked as a voter, and finally made a Raft voter.
  */
 
+import type { GroupHost, HostCommand } from '../../../ports/ownership/types.ts';
 import { hasMajority } from '../../consensus/quorum.ts';
 import type { OwnershipMachine } from '../../ownership/machine.ts';
-import type { GroupHost, HostCommand } from '../../ownership/types.ts';
 import type { ConfigurationChange, ConfigurationMode, RaftStatus } from '../types.ts';
 import { isJoint } from './configuration.ts';
 

@@ -1,15 +1,5 @@
 /** The disks that a VM writes to, in a form that can be compared between VMs of any kind. */
-
-export interface WrittenDisk {
-  /** A path, or `PROTOCOL:NAME` for a network disk. */
-  readonly location: string;
-  /** The servers of a network disk. Empty if a configuration file names them. */
-  readonly servers: readonly string[];
-  /** The location means the same disk on every host. */
-  readonly isShared: boolean;
-  /** The VM expects other writers, as a node of a guest cluster does. */
-  readonly isShareable: boolean;
-}
+import type { WrittenDisk } from '../../../ports/vmm/disk-images.ts';
 
 export type DiskPlace = Omit<WrittenDisk, 'isShareable'>;
 

@@ -2,14 +2,11 @@
  * The QMP commands that configure a QEMU as the source of a migration. None of them pauses or
  * resumes the VM.
  */
+
+import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { ask, askAll, command, type Dialogue } from '../dialogue.ts';
-import {
-  changesFrom,
-  type MigrationFeatures,
-  type MigrationSettings,
-  throttleMigration,
-} from '../settings.ts';
+import { changesFrom, type MigrationFeatures, throttleMigration } from '../settings.ts';
 import {
   isOver,
   type MigrationInfo,

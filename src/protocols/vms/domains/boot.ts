@@ -1,9 +1,9 @@
 /** Decides whether a domain may boot on a given host. */
 import type { DomainSpec } from '../../../ports/domains.ts';
+import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { localFiles, writtenFiles } from '../../libvirt/definition.ts';
-import type { VmHistory } from '../../ownership/history/types.ts';
 import { homeOf } from './knowledge.ts';
 
 /** The only host on which the domain can boot; null if all that it writes to is shared. */

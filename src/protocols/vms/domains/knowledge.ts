@@ -1,6 +1,6 @@
 /** What the procedures for libvirt's domains know and do besides what every VM procedure does. */
 import type { ActiveDomain, DomainSpec, LocalDomain } from '../../../ports/domains.ts';
-import type { VmHistory } from '../../ownership/history/types.ts';
+import type { VmHistory } from '../../../ports/ownership/history.ts';
 
 export interface LoggedDomain {
   readonly spec: DomainSpec;

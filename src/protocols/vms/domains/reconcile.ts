@@ -4,11 +4,11 @@
  */
 
 import type { DomainOverlay, LocalDomain } from '../../../ports/domains.ts';
+import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { withLastingTpm } from '../../libvirt/definition.ts';
-import type { VmHistory } from '../../ownership/history/types.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,

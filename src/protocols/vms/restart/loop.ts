@@ -3,8 +3,9 @@
  * restarts it, or the leader if that host is gone. Each attempt is an ordinary start, so the log
  * refuses it while the VM's last process may still exist.
  */
+
+import type { RunEnd } from '../../../ports/ownership/wanted.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import type { RunEnd } from '../../ownership/wanted.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import type { HostKnowledge } from '../procedure.ts';
 import { endedVms, isRestartWanted, lastEnd, mayRestartElsewhere } from './wanted.ts';

@@ -1,8 +1,10 @@
 /** Which VMs should run and do not, and which of those dwcp may start by itself. */
+
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
+import type { Ending, RunEnd } from '../../../ports/ownership/wanted.ts';
 import type { WaitingVm } from '../../../ports/vms.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import type { VmOwnership } from '../../ownership/types.ts';
-import { type Ending, isCurrent, type RunEnd, supersedes } from '../../ownership/wanted.ts';
+import { isCurrent, supersedes } from '../../ownership/wanted.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
 /** After any other ending, only autostart starts the VM again, at its host's next boot. */

@@ -3,7 +3,7 @@
  * fields of the file's kind. The layout of the first 16 bytes never changes, so that a newer file
  * can be told from a damaged file.
  */
-import type { RaftLogIdentity } from '../../../ports/group/raft-log.ts';
+import type { RaftLogIdentity } from '../../../protocols/raft/log-storage.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { ByteReader } from '../byte-reader.ts';
 import { ByteWriter } from '../byte-writer.ts';

@@ -3,8 +3,9 @@
  * is synced and renamed before the first batch, so a damaged header is corruption. A segment's
  * existence proves that the previous segment is synced to its end.
  */
-import type { RaftLogIdentity } from '../../../ports/group/raft-log.ts';
+
 import type { LogPosition } from '../../../protocols/raft/log.ts';
+import type { RaftLogIdentity } from '../../../protocols/raft/log-storage.ts';
 import type { Snapshot } from '../../../protocols/raft/types.ts';
 import type { ByteReader } from '../byte-reader.ts';
 import type { ByteWriter } from '../byte-writer.ts';

@@ -1,5 +1,5 @@
-import type { PbftRecord } from '../../protocols/pbft/types.ts';
 import type { Completion } from '../../util/errors.ts';
+import type { PbftRecord } from './types.ts';
 
 /** The durable records of a PBFT member. Writes complete in call order. */
 export interface PbftLog {

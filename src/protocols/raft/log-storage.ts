@@ -1,11 +1,5 @@
-import type {
-  Effect,
-  Persist,
-  PersistSnapshotChunk,
-  Restored,
-  Snapshot,
-} from '../../protocols/raft/types.ts';
 import type { Completion } from '../../util/errors.ts';
+import type { Effect, Persist, PersistSnapshotChunk, Restored, Snapshot } from './types.ts';
 
 /** The storage writes that the Raft state machine requests. They must be performed in order. */
 export type RaftWrite =

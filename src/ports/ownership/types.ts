@@ -7,9 +7,9 @@
  * froze that VM, or through an operator's claim.
  */
 
-import type { VoterKey } from '../../ports/group/signatures.ts';
-import type { BatchCommand, LeaseCommand } from './collections/types.ts';
-import type { RanCommand } from './history/types.ts';
+import type { VoterKey } from '../group/signatures.ts';
+import type { BatchCommand, LeaseCommand } from './collections.ts';
+import type { RanCommand } from './history.ts';
 import type { WantedCommand } from './wanted.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
@@ -185,7 +185,8 @@ export type DocumentCommand =
 export const UPGRADED_MARK = 'v2';
 
 /**
- * The log entry that switches the cluster's replicated data to format version 3; see `upgrade.ts`.
+ * The log entry that switches the cluster's replicated data to format version 3; see
+ * `protocols/ownership/upgrade.ts`.
  */
 export interface UpgradeCommand {
   readonly type: 'upgrade';
