@@ -22,7 +22,6 @@ import { modeSwitchBench } from './link/mode-switch.ts';
 import { transportBench } from './link/transport.ts';
 import { migrationBench } from './migration/migration.ts';
 import { resumeBench } from './migration/resume.ts';
-import { pageBench } from './page/page.ts';
 import { evacuateBench } from './placement/evacuate.ts';
 import { forecastBench } from './placement/forecast.ts';
 import { placementBench } from './placement/placement.ts';
@@ -30,6 +29,7 @@ import { rdmaBench } from './rdma.ts';
 import { simBench } from './sim.ts';
 import { sizeBench } from './size/size.ts';
 import { wanMigrationBench } from './wan/migration.ts';
+import { pageBench } from './web-ui/page.ts';
 
 /** The benches, by the name that `dwcp bench NAME` takes. */
 export const benches: ReadonlyMap<string, Bench> = new Map(

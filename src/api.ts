@@ -25,7 +25,7 @@ import type { GroupView } from './ports/group/ownership.ts';
 import type { SharedState } from './ports/group/shared-state.ts';
 import type { GuestHandle } from './ports/hypervisor.ts';
 import type { LinkMode } from './ports/link-mode.ts';
-import type { MigrateOptions, MoveCheck } from './ports/move.ts';
+import type { MigrateOptions, MoveCheck } from './ports/migration.ts';
 import type { Maintenance, Placement } from './ports/placement.ts';
 import type { ClusterRecovery } from './ports/recovery.ts';
 import type { Flags } from './ports/rollout.ts';
@@ -46,7 +46,7 @@ export type { GroupChange, GroupMember, HostHealth } from './ports/group/group.t
 export type { GroupView } from './ports/group/ownership.ts';
 export type { GuestHandle } from './ports/hypervisor.ts';
 export type { LinkMode } from './ports/link-mode.ts';
-export type { MigrateOptions, MoveCheck } from './ports/move.ts';
+export type { MigrateOptions, MoveCheck } from './ports/migration.ts';
 export type * from './ports/placement.ts';
 export type * from './ports/recovery.ts';
 export type * from './ports/shutdown.ts';

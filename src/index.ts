@@ -72,7 +72,7 @@ export type {
 } from './ports/hypervisor.ts';
 export type { LibvirtAllowed, LibvirtFeature, LibvirtSettings } from './ports/libvirt/daemon.ts';
 export type { LinkMode } from './ports/link-mode.ts';
-export type { MigrateOptions, MoveCheck } from './ports/move.ts';
+export type { MigrateOptions, MoveCheck } from './ports/migration.ts';
 export type {
   GroupMove,
   GroupMoves,
@@ -104,7 +104,6 @@ export type {
   RecoveryReport,
   RestoreReport,
 } from './ports/recovery.ts';
-export type { DiskSpace } from './ports/remarks.ts';
 export type {
   Flag,
   FlagRule,
@@ -138,6 +137,7 @@ export type {
   Vms,
   WaitingVm,
 } from './ports/vms.ts';
+export type { DiskSpace } from './ports/warnings.ts';
 export { DwcpError, type DwcpErrorOptions, type ErrorCode } from './util/errors.ts';
 export type { CallOptions } from './util/open-calls.ts';
 

@@ -9,7 +9,7 @@ import type {
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
-import { HOLD_INTERVAL_MS } from '../../src/ports/move.ts';
+import { HOLD_INTERVAL_MS } from '../../src/ports/migration.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';

@@ -14,8 +14,8 @@ import type { AgentConfig } from './config.ts';
 import { logQuorum } from './health.ts';
 import { logEvents } from './log/events.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
-import { PageAccess } from './page/access.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
+import { PageAccess } from './web-ui/access.ts';
 
 export interface AgentParts {
   readonly startNode: (options: StartNodeOptions) => Promise<DwcpNode>;

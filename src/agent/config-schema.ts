@@ -28,7 +28,7 @@ import type { Form } from '../util/input/form.ts';
 import { nodeId, path } from '../util/input/name.ts';
 import { amount, flag, word } from '../util/input/number.ts';
 import { httpUrl } from '../util/input/url.ts';
-import { PAGE_ACTIONS, type PageAction } from './page/actions.ts';
+import { PAGE_ACTIONS, type PageAction } from './web-ui/actions.ts';
 
 export interface AgentConfig {
   readonly id: string;

@@ -10,9 +10,9 @@ import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { healthOf } from './health.ts';
 import { collectAgentMetrics } from './metrics.ts';
-import { isOwnHost } from './page/host-check.ts';
-import { Page, type PageOptions } from './page/page.ts';
 import { TraceExport } from './telemetry/otlp.ts';
+import { isOwnHost } from './web-ui/host-check.ts';
+import { Page, type PageOptions } from './web-ui/page.ts';
 
 const REQUEST_WITHIN_MS = 10_000;
 const CONNECTIONS_MAX = 64;

@@ -25,7 +25,6 @@ import type { GuestKind, ProcessKind } from './guest-kinds.ts';
 import type { StorageHandover } from './handover.ts';
 import type { DigestKey, Digests } from './memory.ts';
 import type { OpenImage } from './ownership/history.ts';
-import type { Remarks } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type { BulkLink, PageClasses, StorageReads, TransferName } from './transport.ts';
 import type { QemuSettings } from './vmm/host.ts';
@@ -37,6 +36,7 @@ import type {
   StreamDestinationOptions,
   StreamSourceOptions,
 } from './vmm/stream.ts';
+import type { Remarks } from './warnings.ts';
 
 export interface Hypervisor {
   readonly kind: GuestKind;

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { Subject } from 'rxjs';
 import { healthOf, logQuorum } from '../../src/agent/health.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
-import { PageAccess } from '../../src/agent/page/access.ts';
+import { PageAccess } from '../../src/agent/web-ui/access.ts';
 import type { NodeEvent } from '../../src/api.ts';
 import { refuseMisspelled } from '../../src/hypervisors/qemu/misspelled.ts';
 import { FakeNode } from './fake-node.ts';

@@ -2,7 +2,7 @@
  * Runs the production QEMU hypervisor on a simulated host, over a simulated `QemuLauncher` port.
  */
 
-import { QemuHypervisor } from '../../../src/hypervisors/qemu/incoming/hypervisor.ts';
+import { QemuHypervisor } from '../../../src/hypervisors/qemu/driver/hypervisor.ts';
 import type {
   Guest,
   GuestReference,

@@ -10,7 +10,7 @@ import type {
   MigrationReceipt,
 } from '../../../src/api.ts';
 import type { DomainOptions } from '../../../src/ports/domains.ts';
-import type { MigrateOptions } from '../../../src/ports/move.ts';
+import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
 import type { Backup, RecoveryReport, RestoreReport } from '../../../src/ports/recovery.ts';
 import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';

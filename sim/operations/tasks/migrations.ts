@@ -1,6 +1,6 @@
 /** Migrations by hand, on every data path. */
 import type { MigrationReceipt } from '../../../src/api.ts';
-import type { MigrateOptions } from '../../../src/ports/move.ts';
+import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import { THROTTLED } from '../../agents/qemu-chores.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';

@@ -1,6 +1,6 @@
 /** The source's view of what both hosts have remarked on a migration or a dry run. */
 import type { dwcp } from '#wire';
-import type { Remarks } from '../../ports/remarks.ts';
+import type { Remarks } from '../../ports/warnings.ts';
 import { readRemarks, refusalOf, warningsOf } from '../../protocols/migration/remarks.ts';
 import type { DwcpError } from '../../util/errors.ts';
 

@@ -7,7 +7,7 @@ import { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
-import type { Remarks } from '../../ports/remarks.ts';
+import type { Remarks } from '../../ports/warnings.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
   JSON_BYTES_MAX,

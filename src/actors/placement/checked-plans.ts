@@ -2,7 +2,7 @@
  * Performs the effects of `protocols/placement/plans/plan-checks.ts` for this host's plans, and runs
  * the dry runs that any host's plan asks of this one.
  */
-import type { MoveCheck } from '../../ports/move.ts';
+import type { MoveCheck } from '../../ports/migration.ts';
 import type { PlanGoal } from '../../ports/placement.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';

@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander';
 import { differenceIn } from '../../actors/migration/comparison.ts';
 import { describeHold } from '../../agent/hold-text.ts';
 import type { MigrateOptions, MigrationProgress, MigrationReceipt } from '../../api.ts';
-import { HOLD_INTERVAL_MS } from '../../ports/move.ts';
+import { HOLD_INTERVAL_MS } from '../../ports/migration.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, parseBytes } from '../../util/units.ts';

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { PAGE_ACTIONS } from '../../agent/page/actions.ts';
+import { PAGE_ACTIONS } from '../../agent/web-ui/actions.ts';
 import { Carousel } from '../../lab/carousel.ts';
 import { startDemoCluster } from '../../lab/cluster.ts';
 import { cleanedUp } from '../../lab/interruption.ts';

@@ -11,7 +11,7 @@ import type {
 import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, DomainNote, DomainReference } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import type { Remarks } from '../../ports/remarks.ts';
+import type { Remarks } from '../../ports/warnings.ts';
 import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';

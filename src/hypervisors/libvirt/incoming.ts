@@ -21,10 +21,10 @@ import {
 import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Digests, DigestTable } from '../../ports/memory.ts';
-import type { Remarks } from '../../ports/remarks.ts';
 import type { ByteReceiveEvent, StorageOffer } from '../../ports/transport.ts';
 import type { Feeder } from '../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../ports/vmm/ram.ts';
+import type { Remarks } from '../../ports/warnings.ts';
 import { emulatedTpms, keepingTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
 import {

@@ -2,7 +2,7 @@
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, PortData } from '../../ports/libvirt/host.ts';
-import type { Remarks } from '../../ports/remarks.ts';
+import type { Remarks } from '../../ports/warnings.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { readLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
 import { memoryFileOf, refuseLostSnapshot } from '../../protocols/libvirt/snapshots.ts';

@@ -1,10 +1,10 @@
 /** What a host provides for the disks of libvirt's domains. */
 import type { Completion } from '../../util/errors.ts';
 import type { GuestDescription } from '../hypervisor.ts';
-import type { DiskSpace } from '../remarks.ts';
 import type { DiskHost, ProcessDisks } from '../vmm/disk-host.ts';
 import type { Target } from '../vmm/disk-images.ts';
 import type { DiskTerms } from '../vmm/disk-terms.ts';
+import type { DiskSpace } from '../warnings.ts';
 
 export interface DomainDiskHost extends DiskHost {
   /** The targets of all migrations that are writing disks on this host. */

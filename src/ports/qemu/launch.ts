@@ -6,10 +6,10 @@
 import type { Completion } from '../../util/errors.ts';
 import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
-import type { Remarks } from '../remarks.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { QemuProcess } from '../vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../vmm/ram.ts';
+import type { Remarks } from '../warnings.ts';
 
 export interface QemuLauncher {
   /**

@@ -3,7 +3,7 @@
  * destination's in its replies. All are bounded and free of control characters, because a peer's
  * text ends up on an operator's terminal.
  */
-import type { Expectation, Remarks } from '../../ports/remarks.ts';
+import type { Expectation, Remarks } from '../../ports/warnings.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const REMARKS_MAX = 16;

@@ -18,7 +18,7 @@ import type {
   IncomingEndpoint,
 } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
-import type { MigrateOptions } from '../../ports/move.ts';
+import type { MigrateOptions } from '../../ports/migration.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,

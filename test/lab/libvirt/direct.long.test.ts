@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
 import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
-import type { MigrateOptions } from '../../../src/ports/move.ts';
+import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import { until } from '../../util/until.ts';
 
 const RAM = '/var/lib/libvirt/qemu/ram';

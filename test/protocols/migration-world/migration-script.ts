@@ -8,7 +8,7 @@ import type {
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
 import type { Digests } from '../../../src/ports/memory.ts';
-import type { MigrateOptions } from '../../../src/ports/move.ts';
+import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import type { DestinationEffect } from '../../../src/protocols/migration/destination.ts';
 import type { LadderHelp } from '../../../src/protocols/migration/ladder.ts';
 import type { SourceEffect, SourceInput } from '../../../src/protocols/migration/source.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { Browser, hasBrowser } from '../../../bench/page/browser.ts';
+import { Browser, hasBrowser } from '../../../bench/web-ui/browser.ts';
 import { loadScenario, timelineHtml } from '../../../sim/tools.ts';
 import { timelineOf } from './runs.ts';
 

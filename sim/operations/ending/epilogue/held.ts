@@ -1,5 +1,5 @@
 /** Begins a held migration at a calm site. */
-import type { MigrateOptions } from '../../../../src/ports/move.ts';
+import type { MigrateOptions } from '../../../../src/ports/migration.ts';
 import type { SimHost } from '../../../world/host.ts';
 import type { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';

@@ -7,7 +7,7 @@ import { z } from 'zod';
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../../api.ts';
 import type { Guest, GuestDescription } from '../../../ports/hypervisor.ts';
-import type { MoveCheck } from '../../../ports/move.ts';
+import type { MoveCheck } from '../../../ports/migration.ts';
 import { evenly, moveMs } from '../../../protocols/forecast/duration.ts';
 import type { MigrationTerms } from '../../../protocols/migration/types.ts';
 import { unholdable } from '../../../protocols/migration/unholdable.ts';

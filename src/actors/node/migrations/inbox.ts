@@ -4,7 +4,7 @@
  */
 
 import type { dwcp } from '#wire';
-import type { Remarks } from '../../../ports/remarks.ts';
+import type { Remarks } from '../../../ports/warnings.ts';
 import { notAdmitted } from '../../../protocols/migration/errors.ts';
 import type { MigrationMessage, MigrationTerms } from '../../../protocols/migration/types.ts';
 import { assert } from '../../../util/assert.ts';

@@ -5,7 +5,7 @@ import { type DomainId, type LibvirtConnection, XML_FLAGS } from '../../../ports
 import type { DomainHost } from '../../../ports/libvirt/host.ts';
 import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { Remarks } from '../../../ports/remarks.ts';
+import type { Remarks } from '../../../ports/warnings.ts';
 import {
   type ArrivalFacts,
   type ArrivalRam,

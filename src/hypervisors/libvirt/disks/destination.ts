@@ -8,9 +8,9 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { DiskSpace } from '../../../ports/remarks.ts';
 import type { RecordedImages } from '../../../ports/vmm/disk-images.ts';
 import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskSpace } from '../../../ports/warnings.ts';
 import { refuseUnnamed } from '../../../protocols/libvirt/disks/checks.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../protocols/libvirt/disks/placement.ts';

@@ -12,9 +12,9 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
-import type { Remarks } from '../../../ports/remarks.ts';
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { Remarks } from '../../../ports/warnings.ts';
 import { Arrival } from '../../../protocols/qemu/destination/arrival.ts';
 import type {
   ArrivalEffect,

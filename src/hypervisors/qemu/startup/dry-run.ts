@@ -1,9 +1,9 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { Remarks } from '../../../ports/remarks.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { Remarks } from '../../../ports/warnings.ts';
 import { readRemarks } from '../../../protocols/migration/remarks.ts';
 import { promised } from '../../../util/promised.ts';
 import { lacksMemory } from '../../free-memory.ts';

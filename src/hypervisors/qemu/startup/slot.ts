@@ -11,11 +11,11 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { DestinationSlot, KeptDisksOffer, LaunchedQemu } from '../../../ports/qemu/launch.ts';
-import type { Remarks } from '../../../ports/remarks.ts';
 import type { StorageOffer } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
+import type { Remarks } from '../../../ports/warnings.ts';
 import { RemarkList } from '../../../protocols/migration/remarks.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';

@@ -6,8 +6,8 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { DiskSpace } from '../../../ports/remarks.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
+import type { DiskSpace } from '../../../ports/warnings.ts';
 import { dataDirectorySpace } from '../../../protocols/vmm/disks/space.ts';
 import { guestError, promised } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';

@@ -12,11 +12,11 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
-import type { Remarks } from '../../../ports/remarks.ts';
 import type { Closable, DiskHost, DiskWriter } from '../../../ports/vmm/disk-host.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import type { DiskOffer } from '../../../ports/vmm/disk-terms.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { Remarks } from '../../../ports/warnings.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
 import {

@@ -6,7 +6,7 @@
  * if the link breaks or the rounds do not converge before the VM is paused, the migration is held
  * again, because its copy may have taken hours.
  */
-import { HOLD_INTERVAL_MS } from '../../../ports/move.ts';
+import { HOLD_INTERVAL_MS } from '../../../ports/migration.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { LadderRound } from '../ladder.ts';

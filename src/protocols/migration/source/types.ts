@@ -6,7 +6,7 @@ import type {
   RoundReport,
 } from '../../../ports/hypervisor.ts';
 import type { DigestKey, Digests } from '../../../ports/memory.ts';
-import type { MigrateOptions } from '../../../ports/move.ts';
+import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { LadderHelp } from '../ladder.ts';

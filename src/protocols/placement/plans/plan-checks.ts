@@ -5,7 +5,7 @@
  */
 
 import type { PlacementProblem, PlanGoal, StayingVm } from '../../../ports/placement.ts';
-import type { DiskSpace } from '../../../ports/remarks.ts';
+import type { DiskSpace } from '../../../ports/warnings.ts';
 import { assert } from '../../../util/assert.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { formatBytes } from '../../../util/units.ts';

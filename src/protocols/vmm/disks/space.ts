@@ -3,13 +3,13 @@
  * migration, and last the partial images of failed ones.
  */
 
-import type { DiskSpace } from '../../../ports/remarks.ts';
 import type {
   ImageFacts,
   ImageView,
   StoredRecord,
   Target,
 } from '../../../ports/vmm/disk-images.ts';
+import type { DiskSpace } from '../../../ports/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { isOnlyPartial } from './records.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { mock, test } from 'node:test';
-import { LiveFeed } from '../../../src/agent/page/live-feed.ts';
+import { LiveFeed } from '../../../src/agent/web-ui/live-feed.ts';
 import { seededStream } from '../../../src/util/seeded-stream.ts';
 import { EventReader } from './event-reader.ts';
 

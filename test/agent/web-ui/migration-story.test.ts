@@ -1,7 +1,7 @@
 /** How the web UI describes a migration across successive status samples. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MigrationStoryBuilder } from '../../../src/agent/page/migration-story.ts';
+import { MigrationStoryBuilder } from '../../../src/agent/web-ui/migration-story.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
 import { RECEIPT, STATUS } from '../samples.ts';
 

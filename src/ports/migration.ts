@@ -1,7 +1,7 @@
 /** The options of a migration, and the result of its dry run. */
 import type { DiskCopyOptions, DiskDescription, MemoryPath } from './hypervisor.ts';
-import type { DiskSpace } from './remarks.ts';
 import type { TransferProfile } from './transfer-profile.ts';
+import type { DiskSpace } from './warnings.ts';
 
 /**
  * The options of a migration. The same type is used from the command line down to the source's

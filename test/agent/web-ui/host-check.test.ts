@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isOwnHost } from '../../../src/agent/page/host-check.ts';
+import { isOwnHost } from '../../../src/agent/web-ui/host-check.ts';
 
 test('an agent answers to its address, localhost and its names, with any port', () => {
   const names = ['Host-A.example', 'a'];

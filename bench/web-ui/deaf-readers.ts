@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
-import { READERS_MAX } from '../../src/agent/page/live-feed.ts';
+import { READERS_MAX } from '../../src/agent/web-ui/live-feed.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { anonymousBytes } from '../endurance/growth.ts';

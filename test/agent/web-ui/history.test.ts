@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { History } from '../../../src/agent/page/history.ts';
+import { History } from '../../../src/agent/web-ui/history.ts';
 import { FakeNode } from '../fake-node.ts';
 
 test('an hour is kept and no more, in columns of equal length', () => {

@@ -14,8 +14,8 @@ export interface PageFile {
 }
 
 const TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css' } as const;
-/** The path is relative to dist/src/agent/page, because the compiler does not copy static files. */
-const OWN = fileURLToPath(new URL('../../../../src/agent/page/static/', import.meta.url));
+/** The path is relative to dist/src/agent/web-ui, because the compiler does not copy static files. */
+const OWN = fileURLToPath(new URL('../../../../src/agent/web-ui/static/', import.meta.url));
 
 /** The gzipped files, keyed by URL path. */
 export function readPageFiles(): ReadonlyMap<string, PageFile> {

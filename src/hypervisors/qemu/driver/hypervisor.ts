@@ -19,8 +19,8 @@ import { attempt, call, runSteps, type Steps } from '../../../util/steps.ts';
 import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
 import { prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 import { withImages } from '../disks/placed-images.ts';
-import { type IncomingParts, QemuIncoming } from './incoming.ts';
-import { startDestination } from './start.ts';
+import { type IncomingParts, QemuIncoming } from '../incoming/incoming.ts';
+import { startDestination } from '../incoming/start.ts';
 
 /**
  * The turns of the event loop until an answer has left: the migration's actor and the link's each
