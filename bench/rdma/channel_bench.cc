@@ -7,7 +7,6 @@
 // buffers. Both sleep on completion channels, as the engine does. The output is one line of JSON.
 // The sender's system calls and allocations are counted from its first message on. Counting system
 // calls needs root and a mounted tracefs.
-// The file is long because it is a whole program, with both ends of both measurements.
 #include <arpa/inet.h>
 #include <linux/perf_event.h>
 #include <poll.h>

@@ -1,6 +1,5 @@
 // Two real engines on loopback transfer regions and byte streams while their streams are killed and
 // rogue clients, some of them joined, send corrupt frames. Every page and byte must arrive.
-// The file is long because it is a whole program, including the part that JavaScript normally does.
 // Built with sanitizers by scripts/sanitize.mjs. Usage: engine_faults SECONDS [SEED]
 #include <poll.h>
 #include <signal.h>

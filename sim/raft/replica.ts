@@ -1,7 +1,6 @@
 /**
  * Drives one Raft core on a simulated host: performs its effects in order, and feeds their results
- * back as inputs. The file is long because the core has twenty kinds of effects, and most are
- * reported to the checkers.
+ * back as inputs. Most effects are also reported to the checkers.
  */
 import { hash } from 'node:crypto';
 import type { Timer } from '../../src/ports/clock.ts';

@@ -1,7 +1,4 @@
-/**
- * Tests `dwcp doctor` on many kinds of machine. This file is long because its table has a row for
- * each of them.
- */
+/** Tests `dwcp doctor` on many kinds of machine. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Finding } from '../../src/cli/doctor/finding.ts';

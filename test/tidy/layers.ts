@@ -2,8 +2,13 @@
  * Which directory may import which. An unlisted directory is an error, so that adding one is a
  * deliberate decision.
  */
-import { dirname } from 'node:path';
 import type { SourceFile } from './source-file.ts';
+
+/** The actors, and every layer below them. */
+const RUNTIME: readonly string[] = [
+  ...['src/util', 'src/ports', 'src/protocols', 'src/storage', 'src/native', 'src/api'],
+  ...['src/transports', 'src/hypervisors', 'src/identity', 'src/system', 'src/actors', '#wire'],
+];
 
 /** `src/native` is the file `src/native.ts` with its folder, whose `addon.ts` alone loads the addon. */
 const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
@@ -19,20 +24,15 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
   ],
   ['src/identity', ['src/util', 'src/ports']],
   ['src/system', ['src/util', 'src/ports']],
-  [
-    'src/actors',
-    [
-      ...['src/util', 'src/ports', 'src/protocols', 'src/storage', 'src/native', 'src/api'],
-      ...['src/transports', 'src/hypervisors', 'src/identity', 'src/system', '#wire'],
-    ],
-  ],
+  ['src/actors', RUNTIME],
   ['src/api', ['src/util', 'src/ports']],
   ['src/crdt', ['src/protocols']],
   ['src/raft', ['src/util', 'src/ports', 'src/protocols']],
-  ['src/index', ['src/*', '#wire']],
-  ['src/agent', ['src/*', '#wire']],
+  ['src/agent', RUNTIME],
+  ['src/index', [...RUNTIME, 'src/agent']],
   ['src/lab', ['src/util', 'src/ports', 'src/api', 'src/identity', 'src/agent']],
-  ['src/cli', ['src/*', 'bench', 'sim', '#wire']],
+  ['bench', [...RUNTIME, 'src/agent', 'src/index', 'src/lab', 'sim']],
+  ['src/cli', [...RUNTIME, 'src/agent', 'src/index', 'src/lab', 'sim', 'bench']],
   [
     'sim',
     // The simulator may use only `native/core` and the page kernels from native code, and only the
@@ -79,9 +79,9 @@ export function layerProblems(file: SourceFile): string[] {
       );
     }
     if (target === null && specifier !== '#wire') continue; // purityProblems checks packages.
-    const known = to === from || allowed.includes(to);
-    const wildcard = allowed.includes('src/*') && to.startsWith('src/');
-    if (!known && !wildcard) problems.push(`${file.path}: ${from} may not import ${specifier}`);
+    if (to !== from && !allowed.includes(to)) {
+      problems.push(`${file.path}: ${from} may not import ${specifier}`);
+    }
     if (ABOVE_ENGINES.test(file.path) && OF_AN_ENGINE.test(target ?? '')) {
       problems.push(`${file.path}: what both engines share may not import ${specifier}`);
     }
@@ -104,71 +104,15 @@ function layerOf(path: string): string {
   return `src/${second.replace(/\.(?:d\.)?ts$/, '')}`;
 }
 
-/** Cycles among imports that remain at run time, each reported once, at its first file. */
-export function importCycles(files: readonly SourceFile[]): string[] {
-  const graph = new Map(
-    files.map((file) => [
-      file.path,
-      file.imports.flatMap(({ target, typeOnly }) =>
-        target !== null && !typeOnly ? [target] : [],
-      ),
-    ]),
-  );
-  return cyclesIn(graph);
-}
-
-/**
- * Cycles between the files below `root` and between their folders, or between the groups of files
- * that `groupings` make. Imports of types count too.
- */
-export function cyclesBelow(
-  root: string,
-  files: readonly SourceFile[],
-  groupings: readonly ((path: string) => string)[] = [(path) => path, dirname],
-): string[] {
-  const edges = files
-    .flatMap(({ path, imports }) => imports.map(({ target }) => [path, target ?? ''] as const))
-    .filter((edge) => edge.every((path) => path.startsWith(`${root}/`)));
-  return groupings.flatMap((nodeOf) => {
-    const graph = new Map<string, Set<string>>();
-    for (const [from, to] of edges.map((edge) => edge.map(nodeOf) as [string, string])) {
-      if (from !== to) graph.set(from, (graph.get(from) ?? new Set<string>()).add(to));
-    }
-    return cyclesIn(graph);
-  });
-}
-
-function cyclesIn(graph: ReadonlyMap<string, Iterable<string>>): string[] {
-  const done = new Set<string>();
-  const problems: string[] = [];
-  const visit = (path: string, trail: readonly string[]): void => {
-    const start = trail.indexOf(path);
-    if (start >= 0) {
-      problems.push(`import cycle: ${[...trail.slice(start), path].join(' -> ')}`);
-      return;
-    }
-    if (done.has(path)) return;
-    for (const next of graph.get(path) ?? []) visit(next, [...trail, path]);
-    done.add(path);
-  };
-  for (const path of graph.keys()) visit(path, []);
-  return problems;
-}
-
-/**
- * The external packages loaded before the first line of `entry` runs, each with the file that
- * imports it.
- */
-export function packagesAtStart(files: readonly SourceFile[], entry: string): string[] {
-  const byPath = new Map(files.map((file) => [file.path, file]));
-  const reached = new Set([entry]);
-  const packages = new Map<string, string>();
-  for (const path of reached) {
-    for (const { specifier, target, typeOnly, deferred } of byPath.get(path)?.imports ?? []) {
-      if (typeOnly || deferred) continue;
-      if (target !== null) reached.add(target);
-      else if (!specifier.startsWith('node:')) packages.set(specifier, path);
-    }
+/** The other layers that each layer really imports, types and deferred imports included. */
+export function layerImports(files: readonly SourceFile[]): Map<string, Set<string>> {
+  const graph = new Map<string, Set<string>>();
+  for (const { path, imports } of files) {
+    const from = layerOf(path);
+    const targets = graph.get(from) ?? new Set<string>();
+    for (const { target } of imports) if (target !== null) targets.add(layerOf(target));
+    targets.delete(from);
+    graph.set(from, targets);
   }
-  return [...packages].map(([specifier, path]) => `${specifier} in ${path}`);
+  return graph;
 }

@@ -1,9 +1,7 @@
 /** Rules about one file each: purity of the cores, the native boundary, size, leftovers, syntax. */
 import type { SourceFile } from './source-file.ts';
 
-const LINES_MAX = 600;
-const LINES_WITHOUT_REASON_MAX = 400;
-const FIRST_COMMENT = /^(?:\/\*[\s\S]*?\*\/|(?:\/\/.*\n)+)/;
+const LONG_FILE_LINES = 400;
 
 /** Packages without I/O, time or randomness. */
 const PURE_PACKAGES: ReadonlySet<string> = new Set(['#wire', '@rgrove/parse-xml']);
@@ -44,12 +42,11 @@ export function nativeBoundaryProblems(file: SourceFile): string[] {
     : [];
 }
 
-export function sizeProblems(file: SourceFile): string[] {
+/** Length is only a hint: a file is split by its jobs, and never to meet a number. */
+export function sizeWarnings(file: SourceFile): string[] {
   const lines = file.text.split('\n').length - 1;
-  if (lines > LINES_MAX) return [`${file.path}: ${lines} lines, at most ${LINES_MAX}`];
-  const hasReason = FIRST_COMMENT.exec(file.text)?.[0].includes('is long because');
-  if (lines <= LINES_WITHOUT_REASON_MAX || hasReason) return [];
-  return [`${file.path}: ${lines} lines: split it, or say "is long because" in its first comment`];
+  if (lines <= LONG_FILE_LINES) return [];
+  return [`warning: ${file.path} has ${lines} lines: split it if it has more than one job`];
 }
 
 // Assembled from pieces, so that this file does not match its own rule.

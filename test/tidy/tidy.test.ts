@@ -1,20 +1,25 @@
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { cyclesBelow, importCycles, layerProblems, packagesAtStart } from './layers.ts';
+import { cyclesBelow, cyclesIn, importCycles, packagesAtStart } from './import-graph.ts';
+import { rowsByImports, rowsInDiagram } from './layer-diagram.ts';
+import { layerImports, layerProblems } from './layers.ts';
 import {
   leftoverProblems,
   nativeBoundaryProblems,
   pollingProblems,
   purityProblems,
-  sizeProblems,
+  sizeWarnings,
   syntaxProblems,
 } from './rules.ts';
-import { readSources, type SourceFile, sourceFile } from './source-file.ts';
+import { checkout, readSources, type SourceFile, sourceFile } from './source-file.ts';
 
 const product = [...readSources('src', ['.ts']), ...readSources('sim', ['.ts'])];
+const layered = [...product, ...readSources('bench', ['.ts'])];
 const typescript = [
-  ...product,
-  ...['bench', 'test', 'examples'].flatMap((folder) => readSources(folder, ['.ts'])),
+  ...layered,
+  ...['test', 'examples'].flatMap((folder) => readSources(folder, ['.ts'])),
 ];
 const everything = [
   ...typescript,
@@ -41,13 +46,34 @@ function assertAllowed(rule: Rule, path: string, samples: readonly string[]): vo
 }
 
 describe('layers', () => {
-  it('point only downwards', () => assertClean(layerProblems, product));
+  it('point only downwards', () => assertClean(layerProblems, layered));
+
+  it('have no cycle between them, not even of types', () => {
+    assert.deepEqual(cyclesIn(layerImports(layered)), []);
+  });
+
+  it('would be found in a cycle that a type and a deferred import close', () => {
+    const files = [
+      sourceFile('src/cli/a.ts', "const b = await import('../../bench/b.ts');"),
+      sourceFile('bench/c.ts', "import type { D } from '../src/cli/d.ts';"),
+    ];
+    assert.deepEqual(cyclesIn(layerImports(files)), ['import cycle: src/cli -> bench -> src/cli']);
+  });
+
+  it('are drawn in the architecture as they import each other', () => {
+    const page = readFileSync(join(checkout, 'docs/ARCHITECTURE.md'), 'utf8');
+    const drawn = rowsInDiagram(/^## Layers\n[^`]*```\n([^`]*)```/m.exec(page)?.[1] ?? '');
+    assert.deepEqual(drawn, rowsByImports(layered));
+    const undrawn = sourceFile('src/storage/a.ts', "import type { B } from '../transports/b.ts';");
+    assert.notDeepEqual(drawn, rowsByImports([...layered, undrawn]));
+  });
 
   it('would refuse an arrow that points up', () => {
     assertRefused(layerProblems, 'src/util/a.ts', ["import type { B } from '../ports/b.ts';"]);
     assertRefused(layerProblems, 'src/ports/a.ts', [
       "import { b } from '../util/b.ts';",
       "import type { B } from '../actors/b.ts';",
+      "import type { B } from '../protocols/b.ts';",
       'export function work() {}',
     ]);
     assertRefused(layerProblems, 'src/protocols/deep/a.ts', [
@@ -58,6 +84,9 @@ describe('layers', () => {
     ]);
     assertRefused(layerProblems, 'src/hypervisors/a.ts', ["import { b } from '../actors/b.ts';"]);
     assertRefused(layerProblems, 'src/actors/a.ts', ["import { b } from '../cli/b.ts';"]);
+    assertRefused(layerProblems, 'bench/a.ts', ["import type { B } from '../src/cli/b.ts';"]);
+    assertRefused(layerProblems, 'src/lab/a.ts', ["import { b } from '../../bench/b.ts';"]);
+    assertRefused(layerProblems, 'src/agent/a.ts', ["import { b } from '../lab/b.ts';"]);
     assertRefused(layerProblems, 'sim/a.ts', [
       "import { d } from '../src/storage/node-disk.ts';",
       "import { b } from '../src/transports/b.ts';",
@@ -201,12 +230,11 @@ describe('every file', () => {
     assertAllowed(nativeBoundaryProblems, 'src/native/addon.ts', [load]);
   });
 
-  it('is short enough to be read', () => {
-    assertClean(sizeProblems, everything);
-    const lines = (count: number): string => 'x\n'.repeat(count);
-    const reason = '/** The file is long because it is a table. */\n';
-    assertRefused(sizeProblems, 'src/a.ts', [lines(401), lines(400) + reason, reason + lines(600)]);
-    assertAllowed(sizeProblems, 'src/a.ts', [lines(400), reason + lines(599)]);
+  it('gets a warning if it has more than 400 lines', (t) => {
+    for (const warning of everything.flatMap(sizeWarnings)) t.diagnostic(warning);
+    const warnings = (lines: number) => sizeWarnings(sourceFile('src/a.ts', 'x\n'.repeat(lines)));
+    assert.deepEqual(warnings(400), []);
+    assert.equal(warnings(401).length, 1);
   });
 
   it('leaves nothing for later', () => {

@@ -1,6 +1,6 @@
-// Unpacks the arguments of every call of the engine. The file is long because it mirrors one
-// interface, that of src/native/engine.ts, method by method. Counters that change only under the
-// lock are read in a Turn, because a Look would idle every I/O thread until the slowest is done.
+// Unpacks the arguments of every call of the engine. It mirrors src/native/engine.ts, method by
+// method. Counters that change only under the lock are read in a Turn, because a Look would idle
+// every I/O thread until the slowest is done.
 #include "binding/engine/engine_wrap.h"
 
 #include <errno.h>

@@ -1,6 +1,5 @@
 // A stream's socket: the join handshake, reading frames and writing frames.
-// The file is long because these three share one state machine, and each may close the stream while
-// another is using it.
+// These three share one state machine, and each may close the stream while another is using it.
 #include "engine/stream/stream.h"
 
 #include <errno.h>

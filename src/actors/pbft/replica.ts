@@ -2,8 +2,6 @@
  * The actor of a PBFT replica. It feeds inputs to the core and performs the core's effects.
  *
  *   bootstrapping (some keys still unknown) -> running -> halted (the disk failed)
- *
- * The file is long because one class holds the running core, and handles every message and effect.
  */
 
 import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';

@@ -5,7 +5,7 @@
  *   loading (the application is read from the snapshot) -> running -> halted (the disk failed)
  *
  * A halted replica fails all requests and sends nothing. Its owner decides whether the host
- * continues. The file is long because one class keeps every kind of effect in order.
+ * continues.
  */
 
 import type { dwcp } from '#wire';

@@ -9,8 +9,6 @@
  * A host may declare a peer dead only if its own probes of that peer failed, and only while it
  * still hears from some other host. An isolated host cannot tell whether its peers or its own
  * network failed.
- *
- * The file is long because probes, suspicions and gossip all change one table of members.
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';

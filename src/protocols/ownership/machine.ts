@@ -1,7 +1,4 @@
-/**
- * The replicated state machine that records which host owns each VM. It runs on Raft or PBFT.
- * It is long because every kind of command meets here.
- */
+/** The replicated state machine that records which host owns each VM. It runs on Raft or PBFT. */
 
 import type { LeaseCommand } from '../../ports/ownership/collections.ts';
 import type { DocumentCommand } from '../../ports/ownership/types.ts';

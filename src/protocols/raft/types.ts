@@ -5,8 +5,6 @@
  *   driver                      core
  *     step({ type: 'message' }) -> persist(token 7), send(after 7), apply, setTimer
  *     write 7 is durable: release the sends after 7, then step({ type: 'persisted', token: 7 })
- *
- * The file is long because it is one contract: every input, message and effect, with its rule.
  */
 import type { RandomStream } from '../../ports/random.ts';
 import type { ReadGuarantee, Role } from '../consensus/replica.ts';

@@ -1,4 +1,4 @@
-/** The checker of linearizability. The file is long because its histories are written out. */
+/** The checker of linearizability. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
