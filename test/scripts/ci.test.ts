@@ -1,9 +1,17 @@
 /** Tests the CI script itself: any step that fails, or fails to run, must fail CI. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname, join, parse } from 'node:path';
 import { after, test } from 'node:test';
 import { checkout } from '../../src/lab/checkout.ts';
 
@@ -65,12 +73,12 @@ test('the gate runs npm test with the list of skips, and is green when all stage
 });
 
 test('a failing stage makes the gate red, runs once, and keeps no later stage from running', () => {
-  const { status, said } = gate('*scripts/planted.mjs', 'full');
+  const { status, said } = gate('*scripts/planted.mjs');
   assert.equal(status, 1);
   assert.equal(said.match(/^ran scripts\/planted/gm)?.length, 1);
   assert.match(said, /planted faults: FAILED with status 3/);
-  assert.match(said, /Linux under KVM: passed/);
-  assert.match(said, /1 of 18 stages failed/);
+  assert.match(said, /sanitizers: passed/);
+  assert.match(said, /1 of 9 stages failed/);
 });
 
 test('a stage that fails in the background makes the gate red', () => {
@@ -94,6 +102,115 @@ test('a missing command, a stage that hangs, no stage at all and an unknown mode
   assert.match(hanging.said, /one: FAILED, still running/);
   assert.equal(stages('true').status, 1);
   assert.equal(gate('nothing', 'ful').status, 2);
+});
+
+test('the full run has every command of the gate, or a larger form of it', () => {
+  const commandsOf = (said: string): readonly string[] =>
+    said.match(/(?<=^ran ).*(?= with )/gm) ?? [];
+  const full = gate('nothing', 'full');
+  assert.equal(full.status, 0, full.said);
+  const inFull = commandsOf(full.said);
+  const larger: Readonly<Record<string, RegExp>> = {
+    'scripts/test.mjs test/kvm/firmware': /^run test:kvm-firmware$/,
+    'bin/dwcp.js sim run operations --seeds 1..100': /sim run operations --seeds 1\.\.[2-9]\d\d/,
+    'scripts/sanitize.mjs --no-build': /^scripts\/sanitize\.mjs$/,
+  };
+  // The gate builds these in advance, and the full run when a test needs them.
+  const prepared = /--dwcp none true$|^scripts\/release\.mjs|--build-only$/;
+  const missing = commandsOf(gate('nothing').said)
+    .filter((command) => !prepared.test(command))
+    .filter((command) => !inFull.some((each) => each === command || larger[command]?.test(each)));
+  assert.deepEqual(missing, []);
+});
+
+test('the seed campaign runs every scenario, and fails when one of them does', () => {
+  const { status, said } = gate('*run?raft*', 'full', 'seeds');
+  assert.equal(status, 1);
+  const scenarios = readdirSync(join(checkout, 'sim/scenarios')).map((name) => parse(name).name);
+  assert.deepEqual(said.match(/(?<=^ran .* sim run )\S+/gm)?.sort(), scenarios.sort());
+});
+
+/** A clean clone with the fake stages a, b and c. Stage b fails while build/broken exists. */
+function clone() {
+  const root = checkoutWith({
+    '.gitignore': 'build/\n',
+    '.ci/full-stages': 'a node a\nb node b && test ! -e build/broken\nc node c && eval "$ALSO"\n',
+    'bin/node': '#!/bin/sh\necho "ran $* in $DWCP_CI"\n',
+    'bin/npm': '#!/bin/sh\necho "ran $* in $DWCP_CI"\n',
+  });
+  const shell = (script: string): void => {
+    const { status, said } = run(root, ['bash', '-ec', script]);
+    assert.equal(status, 0, said);
+  };
+  const commit = (script: string): void =>
+    shell(`${script}; git add -A; git -c user.name=t -c user.email=t@example.org commit -qm t`);
+  commit('git init -q; mkdir build docs');
+  const full = (argv: readonly string[] = [], env: Readonly<Record<string, string>> = {}) => {
+    const result = run(root, ['.ci/run', 'full', ...argv], env);
+    return { ...result, ran: result.said.match(/(?<=^ran )[abc](?= in full$)/gm)?.join('') ?? '' };
+  };
+  return { root, shell, commit, full };
+}
+
+test('a full run can be finished in parts, and is green only when every stage has passed', () => {
+  const { full } = clone();
+  const part = full(['b']);
+  assert.deepEqual([part.status, part.ran], [0, 'b'], part.said);
+  assert.match(part.said, /^ran scripts\/setup\.mjs --tests.*\nran b/m);
+  const listed = full(['--list']);
+  assert.deepEqual([listed.status, listed.ran], [1, '']);
+  assert.match(listed.said, /a: not run\n.* b: passed \([0-9a-f]{8}, .*\n.* c: not run/);
+  const rest = full();
+  assert.deepEqual([rest.status, rest.ran], [0, 'ac']);
+  assert.match(rest.said, /3 of 3 stages passed/);
+  assert.equal(full(['--list']).status, 0);
+  const unknown = full(['a', 'd']);
+  assert.deepEqual([unknown.status, unknown.ran], [2, '']);
+});
+
+test('a failure stays on the record when the stage passes later', () => {
+  const { shell, full } = clone();
+  shell('touch build/broken');
+  const first = full();
+  assert.deepEqual([first.status, first.ran], [1, 'abc']);
+  shell('rm build/broken');
+  const continued = full();
+  assert.deepEqual([continued.status, continued.ran], [1, '']);
+  const again = full(['b']);
+  assert.deepEqual([again.status, again.ran], [1, 'b']);
+  assert.match(full(['--list']).said, /b: FAILED with status 1 .*\n.* b: passed/);
+});
+
+test('the record survives a commit of docs, and no other commit', () => {
+  const { commit, full } = clone();
+  assert.equal(full().status, 0);
+  commit('touch README.md bin/notes.md docs/picture.png');
+  assert.equal(full(['--list']).status, 0);
+  commit('touch bin/md');
+  assert.match(full(['--list']).said, /0 of 3 stages passed, 0 failed, 3 not run/);
+});
+
+test('a dirty tree neither reads nor writes the record', () => {
+  const { shell, full } = clone();
+  full(['a']);
+  shell('touch untracked');
+  const dirty = full();
+  assert.deepEqual([dirty.status, dirty.ran], [0, 'abc']);
+  shell('rm untracked');
+  const changed = full(['c'], { ALSO: 'touch untracked' });
+  assert.equal(changed.status, 1);
+  assert.match(changed.said, /the tree changed while c ran/);
+  shell('rm untracked');
+  assert.match(full(['--list']).said, /1 of 3 stages passed, 0 failed, 2 not run/);
+});
+
+test('the gate runs every stage, whatever a full run has recorded', () => {
+  const { root, commit, full } = clone();
+  commit(`cp '${join(checkout, '.ci/full-stages')}' .ci`);
+  assert.equal(full(['quick']).status, 0);
+  const { said } = run(root, ['.ci/run']);
+  assert.match(said, /^ran test in gate$/m);
+  assert.match(said, /0 of 9 stages failed/);
 });
 
 test('a skipped test is red unless the list names it, its cause and a reason', () => {
