@@ -8,7 +8,7 @@ export { runTwins, TWINS_PARTS, type TwinsSummary } from './campaign/twins.ts';
 export { checkHistory } from './history-file.ts';
 export type { Bug } from './museum/bug.ts';
 export { bugs } from './museum/bugs.ts';
-export { mistakes } from './museum/mistakes.ts';
+export { mistakes, testOnlyMistakes } from './museum/mistakes.ts';
 export { type BugReport, type MuseumSummary, runMuseum } from './museum/museum.ts';
 export { parseReplay, type Replay, recordReplay, runReplay } from './replay.ts';
 export { shrink } from './shrink.ts';

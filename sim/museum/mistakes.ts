@@ -85,3 +85,12 @@ export const mistakes: readonly Bug[] = [
       'The source QEMU is paused instead of frozen, and resumes by itself when its stream breaks.',
   }),
 ];
+
+/** The mistakes that seeds are not expected to find. Every other one must be found by seeds. */
+export const testOnlyMistakes: ReadonlySet<string> = new Set([
+  'undecided-copy-resumed',
+  'stopped-vm-registered-again',
+  'last-disks-removed',
+  'ended-era-takes-commands',
+  'aborted-departure-stays',
+]);

@@ -82,3 +82,12 @@ test('a bug that no seed finds is told as missed, and the command fails', () => 
   assert.equal(unknown.status, 2);
   assert.match(unknown.stderr, /There are: .*append-deletes-suffix/);
 });
+
+test('--skip-test-only leaves out a mistake that only a test finds, and --shard divides the rest', () => {
+  const ids = 'last-disks-removed,source-not-frozen,failed-fencing-counts';
+  const options = ['--mistakes', '--skip-test-only', '--range', '1', '--max-seeds', '1', '--json'];
+  const run = dwcp('museum', ...options, '--only', ids, '--shard', '2/2', '--workers', '1');
+  assert.equal(run.documents[0]?.['id'], 'failed-fencing-counts', run.stderr);
+  assert.equal(run.documents[1]?.['bugs'], 1);
+  assert.equal(dwcp('museum', ...options, '--only', 'last-disks-removed').status, 2);
+});

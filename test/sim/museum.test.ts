@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { loadScenarios } from '../../sim/campaign/registry.ts';
 import { bugs } from '../../sim/museum/bugs.ts';
-import { mistakes } from '../../sim/museum/mistakes.ts';
+import { mistakes, testOnlyMistakes } from '../../sim/museum/mistakes.ts';
 import { applies, patchOf } from '../../sim/museum/workshop.ts';
 
 function patchesIn(folder: string): readonly string[] {
@@ -38,6 +38,10 @@ test('every mistake has a patch that fits and changes one line of shipped code',
     assert.equal(patch.match(/^- /gm)?.length, 1, id);
     assert.ok((patch.match(/^\+ /gm)?.length ?? 0) <= 1, id);
   }
+});
+
+test('a mistake that seeds need not find names the test that finds it', () => {
+  for (const id of testOnlyMistakes) assert.match(readFileSync(patchOf(id), 'utf8'), /^test: /, id);
 });
 
 test('every scenario says how deep it goes', async () => {

@@ -21,7 +21,7 @@ export function parseSeeds(text: string): readonly number[] {
 }
 
 /** Selects a shard of the seeds: `2/5` means every fifth seed, starting with the second. */
-export function parseShard(text: string | undefined, seeds: readonly number[]): readonly number[] {
+export function parseShard<T>(text: string | undefined, seeds: readonly T[]): readonly T[] {
   if (text === undefined) return seeds;
   const match = /^(\d+)\/(\d+)$/.exec(text);
   const [shard, of] = [Number(match?.[1]), Number(match?.[2])];

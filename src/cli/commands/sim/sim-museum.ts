@@ -13,12 +13,14 @@ import type { Replay } from '../../../../sim/replay.ts';
 import { currentCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { addCommand, type JsonOption, printResult } from '../../output.ts';
-import { parseCount } from '../../sim/seeds.ts';
+import { parseCount, parseShard } from '../../sim/seeds.ts';
 import { loadTools } from '../../sim/tools.ts';
 
 interface MuseumOptions extends JsonOption {
   readonly only?: string;
   readonly mistakes?: true;
+  readonly skipTestOnly?: true;
+  readonly shard?: string;
   readonly ranges?: string;
   readonly range?: string;
   readonly maxSeeds?: string;
@@ -35,6 +37,8 @@ export function addMuseumCommand(sim: Command): void {
   addCommand(sim, 'museum', `${what}; exits 1 when one is missed`, example)
     .option('--only <id,...>', 'these bugs only')
     .option('--mistakes', 'inject one-line mistakes instead of the historical bugs')
+    .option('--skip-test-only', 'leave out the mistakes that a test finds and seeds do not')
+    .option('--shard <i/n>', 'only the i-th of n parts of the bugs')
     .option('--ranges <n>', 'number of seed ranges; the median is reported (default: 5)')
     .option('--range <n>', 'run only the n-th range')
     .option('--max-seeds <n>', 'seeds per range (default: 2000)')
@@ -44,8 +48,15 @@ export function addMuseumCommand(sim: Command): void {
     .option('--shrink-ms <n>', 'time limit for shrinking one run (default: 60000)')
     .option('--out <dir>', 'directory for replay files')
     .action(async (options: MuseumOptions) => {
-      const { bugs, mistakes, runMuseum } = await loadTools();
-      const chosen = choose(options.mistakes ? mistakes : bugs, options.only);
+      const { bugs, mistakes, testOnlyMistakes, runMuseum } = await loadTools();
+      const named = choose(options.mistakes ? mistakes : bugs, options.only);
+      const wanted = named.filter(({ id }) => !(options.skipTestOnly && testOnlyMistakes.has(id)));
+      if (wanted.length === 0) {
+        throw new DwcpError('ERR_DWCP_USAGE', '--skip-test-only leaves no bug to search for', {
+          hint: 'Run their tests instead: node scripts/planted.mjs --mistakes',
+        });
+      }
+      const chosen = parseShard(options.shard, wanted);
       const seedsMax = parseCount(options.maxSeeds, 2_000, '--max-seeds');
       const bar = showBar(chosen.length, options);
       const { out } = options;
