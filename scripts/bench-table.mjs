@@ -1,12 +1,12 @@
 #!/usr/bin/env node
-// Writes the tables of the README and of bench/results from the benchmarks' saved output. With
+// Writes the tables of the README and of bench/results from the headline's saved output. With
 // --check the script only reports whether they are up to date.
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const checkout = dirname(dirname(fileURLToPath(import.meta.url)));
-const RESULTS = join(checkout, 'bench/results');
+const SAVED = join(checkout, 'bench/results/headline.json');
 const BEGIN = /<!-- bench-table: from .* -->\n/;
 const END = '<!-- bench-table: end -->';
 const MIB = 2 ** 20;
@@ -14,49 +14,6 @@ const MIB = 2 ** 20;
 const OURS = 'dwcp';
 /** QEMU or libvirt without tuning. */
 const DEFAULT_PEER = /^QEMU, one stream$|virsh migrate/;
-
-/** The saved outputs of `dwcp bench NAME --json`, sorted by file name. */
-function documents(bench) {
-  return readdirSync(RESULTS)
-    .filter((name) => name.startsWith(bench) && name.endsWith('.json'))
-    .sort()
-    .map((name) => JSON.parse(readFileSync(join(RESULTS, name), 'utf8')));
-}
-
-function wanTable({ commit, machine, results }) {
-  const of = (what) => {
-    const found = results.find((result) => result.case.endsWith(`: ${what}`));
-    if (found === undefined) throw new Error(`no result "${what}"`);
-    return found;
-  };
-  const total = of('total');
-  const bytes = of('bytes over the link');
-  const downtime = of('downtime seen by the client');
-  const guest = total.case.replace(/: total$/, '');
-  const moves = total.ours.samples.length;
-  const row = (name, pick) => {
-    const [seconds, mebibytes, ms] = [
-      [total, 1000],
-      [bytes, MIB],
-      [downtime, 1],
-    ].map(([result, unit]) => spread(pick(result).samples, unit));
-    const ratios = [total, bytes].map((result) => pick(result).ratio?.median);
-    const [time, wire] = ratios.map((ratio) => (ratio === undefined ? '' : ratio.toFixed(2)));
-    return `| ${name} | ${seconds} | ${mebibytes} | ${ms} | ${time} | ${wire} |`;
-  };
-  const peers = total.peers.map(({ name }) =>
-    row(name, (result) => result.peers.find((peer) => peer.name === name)),
-  );
-  return [
-    `${guest}. ${moves === 1 ? 'One migration' : `${moves} migrations`} of each, in turns${moves > 1 ? '; median (least to most)' : ''}.`,
-    circumstances(machine, commit),
-    '',
-    '| | total, s | MiB over the link | downtime that a client saw, ms | dwcp / this row, time | dwcp / this row, bytes |',
-    '|---|---|---|---|---|---|',
-    row(OURS, (result) => result.ours),
-    ...peers,
-  ].join('\n');
-}
 
 function spread(samples, unit) {
   const sorted = samples.map((sample) => sample / unit).sort((a, b) => a - b);
@@ -176,20 +133,18 @@ function precise(value) {
   return Math.abs(value) < 10 ? value.toFixed(2) : figure(value);
 }
 
-/** A page stays as it is while its benchmark has no saved output. */
-function update(page, bench, render) {
+function update(page, render) {
   const path = join(checkout, page);
   const before = readFileSync(path, 'utf8');
   const [begin, end] = [BEGIN.exec(before), before.indexOf(END)];
   if (begin === null || end < begin.index) throw new Error(`${page} has no place for the table`);
-  const tables = documents(bench).map(render).join('\n\n');
+  const tables = render(JSON.parse(readFileSync(SAVED, 'utf8')));
   const after = `${before.slice(0, begin.index)}${begin[0]}${tables}\n${before.slice(end)}`;
-  if (tables === '' || after === before) return;
+  if (after === before) return;
   if (!process.argv.includes('--check')) return writeFileSync(path, after);
   console.error(`${page} is out of date; run: node scripts/bench-table.mjs`);
   process.exitCode = 1;
 }
 
-update('bench/results/wan.md', 'wan-migration', wanTable);
-update('bench/results/headline.md', 'headline', headlineDetails);
-update('README.md', 'headline', headlineSummary);
+update('bench/results/headline.md', headlineDetails);
+update('README.md', headlineSummary);
