@@ -116,7 +116,7 @@ export function outcomeOf<T>(work: () => T): Outcome<T> {
 }
 
 /**
- * The callback of an asynchronous operation. It is called exactly once, and never synchronously
- * from the call that started the operation.
+ * The callback of an asynchronous operation. It is called exactly once. A port never calls it
+ * from inside the call that started the operation.
  */
 export type Completion<T> = (outcome: Outcome<T>) => void;
