@@ -37,7 +37,7 @@ const GBIT = 1e9;
 
 export const labBench: Bench = {
   name: 'lab',
-  describe: 'the WAN of bench/lab: its ceiling and CPU, and each profile by ping and iperf3',
+  describe: 'the WAN of src/lab: its ceiling and CPU, and each profile by ping and iperf3',
   run: runLabBench,
 };
 

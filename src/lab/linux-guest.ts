@@ -7,7 +7,7 @@ import { DwcpError } from '../util/errors.ts';
 import type { Accelerator } from './accelerator.ts';
 import { DISK_WORKLOAD } from './demo-disk.ts';
 
-// The path is relative to the compiled file in dist/src/cli/demo.
+// The path is relative to the compiled file in dist/src/lab.
 const SCRIPTS = fileURLToPath(new URL('../../../scripts/', import.meta.url));
 const FETCH_WITHIN_MS = 600_000;
 const MIB = 2 ** 20;
