@@ -63,7 +63,7 @@ mkdirSync(dirname(file), { recursive: true });
 output('dpkg-deb', '--root-owner-group', '-Zgzip', '-z1', '--build', stage, file);
 console.log(file);
 
-/** A version such as 0.2.0+20260131.120000.g1a2b3c4, so that apt sees the build of a later commit as an upgrade. */
+/** A version such as 0.3.0+20260131.120000.g1a2b3c4, so that apt sees the build of a later commit as an upgrade. */
 function describeCommit() {
   if (!existsSync(join(root, '.git'))) return { version: manifest.version, date: new Date() };
   const [seconds, hash] = output('git', 'log', '-1', '--format=%ct %h').split(' ');

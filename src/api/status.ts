@@ -131,7 +131,7 @@ export interface MigrationReceipt extends PageClasses {
   readonly unverifiedReason: string | null;
   /**
    * The digest with which pages were compared; null if none were. The weaker `crc32c` is used if
-   * one host runs an older release. It misses a change to data that ends with its own CRC32C.
+   * one host runs a release before 0.2.0. It misses a change to data that ends with its own CRC32C.
    */
   readonly comparison: 'keyed' | 'crc32c' | null;
   /** The disks that were copied with the VM. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withRecord } from '../../src/actors/assembly/members.ts';
+import { startsUnconfirmedVms } from '../../src/actors/recovery/commands.ts';
 import type { GroupMember } from '../../src/ports/group/group.ts';
 
 const SUSPECT = { host: 'b', health: 'suspect' } as GroupMember;
@@ -28,4 +29,9 @@ test('a member is older only if its version is numerically lower', () => {
 test('a linked host of the first release is older and alive, not suspect', () => {
   const { health, isOlder } = seen(null, true);
   assert.deepEqual({ health, isOlder }, { health: 'alive', isOlder: true });
+});
+
+test('only a host of a release before 0.2.0 prevents a restore', () => {
+  const members = [seen(null, true), seen('0.1.0'), seen('0.2.0'), seen('0.10.0'), seen(null)];
+  assert.deepEqual(members.map(startsUnconfirmedVms), [true, true, false, false, false]);
 });

@@ -31,6 +31,11 @@ export interface RecoveryParts
 
 const PATH = 'recovery';
 
+/** Releases before 0.2.0 do not know that a restored VM waits for `vm confirm`. They report 0.1.0, or nothing. */
+export function startsUnconfirmedVms({ isOlder, record }: GroupMember): boolean {
+  return isOlder === true && (record?.versions['dwcp']?.startsWith('0.1.') ?? true);
+}
+
 export class RecoveryCommands {
   readonly backups: Backups;
   readonly #parts: RecoveryParts;
@@ -39,7 +44,8 @@ export class RecoveryCommands {
   constructor(host: ActorHost, parts: RecoveryParts) {
     const { boot, links, router, members } = parts;
     this.#parts = parts;
-    const olderHosts = () => members().flatMap((each) => (each.isOlder ? each.host : []));
+    const olderHosts = () =>
+      members().flatMap((each) => (startsUnconfirmedVms(each) ? each.host : []));
     this.backups = new Backups({ ...parts, olderHosts });
     this.#recoverer = host.spawn(
       recovererActor({

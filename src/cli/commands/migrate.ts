@@ -211,7 +211,7 @@ function describeComparison(receipt: MigrationReceipt): readonly string[] {
   if (comparison !== 'crc32c') return [counts];
   return [
     counts,
-    'compared by CRC32C, which misses some differences: a host runs an older release',
+    'compared by CRC32C, which misses some differences: a host runs a release before 0.2.0',
   ];
 }
 

@@ -76,9 +76,9 @@ export interface GroupView {
   readonly appliedIndex: number;
   /** A human-readable reason why no leader is known, or null. */
   readonly problem: string | null;
-  /** Absent when the view comes from an agent of an older release. */
+  /** Absent when the view comes from an agent before 0.1.1. */
   readonly consensus?: GroupConsensus;
-  /** Absent when the view comes from an agent of an older release. */
+  /** Absent when the view comes from an agent before 0.2.0. */
   readonly cluster?: ClusterView;
 }
 
