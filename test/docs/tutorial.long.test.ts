@@ -1,4 +1,4 @@
-/** Runs every `sh` block of docs/tutorial.md as written, in three network namespaces. */
+/** Runs the plain QEMU part of docs/tutorial.md, its `sh` blocks, as written in three network namespaces. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';

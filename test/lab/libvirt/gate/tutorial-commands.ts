@@ -1,0 +1,8 @@
+/** The `dwcp` commands that follow `init` and `join` in the libvirt part of docs/tutorial.md, in order. */
+export const TUTORIAL_COMMANDS = {
+  adopt: 'vm adopt --libvirt --all --shared-disk /srv/shared',
+  migrate: 'migrate web --to host-b',
+  migrateAgain: 'migrate web --to host-c',
+  drain: 'host drain host-c',
+  restore: 'host restore host-c',
+} as const;
