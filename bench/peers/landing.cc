@@ -78,7 +78,7 @@ void SendStream(int fd, const uint8_t* region, const Plan& plan, std::atomic<siz
   MoveAll(send, fd, end, sizeof end);
 }
 
-void ReceiveStream(int fd, uint8_t* region, const Plan& plan, std::atomic<size_t>* landed) {
+void ReceiveStream(int fd, uint8_t* region, const Plan& plan, std::atomic<size_t>* written_total) {
   std::vector<uint8_t> staging(plan.chunk_bytes);
   for (Header header;;) {
     MoveAll(recv, fd, reinterpret_cast<uint8_t*>(&header), sizeof header);
@@ -92,7 +92,7 @@ void ReceiveStream(int fd, uint8_t* region, const Plan& plan, std::atomic<size_t
     for (size_t at = 0; at < header.bytes; at += kPage) {
       dwcp::CopyPage(region + header.offset + at, staging.data() + at);
     }
-    *landed += header.bytes;
+    *written_total += header.bytes;
   }
 }
 
@@ -133,19 +133,19 @@ int main(int argc, char** argv) {
   }
   uint8_t* target = MapTouched(plan.region_bytes, 0x2545f4914f6cdd1d);
   const double before = CpuSeconds();
-  std::atomic<size_t> landed{0};
+  std::atomic<size_t> written_total{0};
   std::vector<std::thread> threads;
   std::chrono::steady_clock::time_point started;
   for (int i = 0; i < plan.streams; ++i) {
     int fd = accept(listener, nullptr, nullptr);
     if (i == 0) started = std::chrono::steady_clock::now();
-    threads.emplace_back(ReceiveStream, fd, target, plan, &landed);
+    threads.emplace_back(ReceiveStream, fd, target, plan, &written_total);
   }
   for (auto& thread : threads) thread.join();
   const std::chrono::duration<double> took = std::chrono::steady_clock::now() - started;
   double sender_cpu = 0;
   Check(read(cpu_pipe[0], &sender_cpu, sizeof sender_cpu) == sizeof sender_cpu, "sender died");
-  Check(landed == plan.region_bytes * plan.passes, "bytes are missing");
-  printf("{\"bytes\":%zu,\"seconds\":%.6f,\"cpuSeconds\":%.3f}\n", landed.load(), took.count(),
-         sender_cpu + CpuSeconds() - before);
+  Check(written_total == plan.region_bytes * plan.passes, "bytes are missing");
+  printf("{\"bytes\":%zu,\"seconds\":%.6f,\"cpuSeconds\":%.3f}\n", written_total.load(),
+         took.count(), sender_cpu + CpuSeconds() - before);
 }

@@ -47,7 +47,7 @@ extern "C" void* malloc(size_t bytes) {
 namespace {
 
 constexpr size_t kSourceBytes = 4 << 20;
-constexpr int kPatienceMs = 120'000;
+constexpr int kTimeoutMs = 120'000;
 constexpr uint32_t kRingBytesMax = 4 << 20;
 constexpr uint32_t kRingBytesMin = 128 * 1024;
 constexpr uint64_t kRingsBytesMax = 64 << 20;
@@ -70,7 +70,7 @@ double NowSec() {
 
 bool Readable(int fd) {
   pollfd wanted{fd, POLLIN, 0};
-  return poll(&wanted, 1, kPatienceMs) > 0;
+  return poll(&wanted, 1, kTimeoutMs) > 0;
 }
 
 ConnectionEvents::Event Await(ConnectionEvents& events) {
@@ -157,9 +157,9 @@ std::vector<End> Dial(const std::shared_ptr<ConnectionEvents>& events, const Pla
     End end{Connection::Create(events, nullptr, &why), nullptr};
     Check(end.connection != nullptr, why);
     const auto* address = reinterpret_cast<const sockaddr*>(&target);
-    Check(end.connection->ResolveAddress(nullptr, address, kPatienceMs) == 0, "address");
+    Check(end.connection->ResolveAddress(nullptr, address, kTimeoutMs) == 0, "address");
     Await(*events, RDMA_CM_EVENT_ADDR_RESOLVED);
-    Check(end.connection->ResolveRoute(kPatienceMs) == 0, "route");
+    Check(end.connection->ResolveRoute(kTimeoutMs) == 0, "route");
     Await(*events, RDMA_CM_EVENT_ROUTE_RESOLVED);
     end.channel = ByteChannel::Create(end.connection, plan.limits, &why);
     Check(end.channel != nullptr, why);
@@ -214,7 +214,7 @@ class Ready {
   }
   ~Ready() { close(epoll_); }
   void Await(const std::function<void(size_t)>& take) {
-    const int count = epoll_wait(epoll_, events_.data(), 64, kPatienceMs);
+    const int count = epoll_wait(epoll_, events_.data(), 64, kTimeoutMs);
     Check(count > 0, "nothing moves");
     for (int i = 0; i < count; i++)
       take(static_cast<size_t>(events_[static_cast<size_t>(i)].data.u64));
@@ -313,11 +313,11 @@ Asked SendAll(std::vector<End>& ends, const Source& source, size_t message_bytes
 
 struct Child {
   pid_t pid;
-  int port_pipe, word_pipe;
+  int port_pipe, signal_pipe;
 };
 
 // Call before this process uses libibverbs, because queue pairs do not survive a fork.
-Child Fork(const std::function<void(int port_pipe, int word_pipe)>& work) {
+Child Fork(const std::function<void(int port_pipe, int signal_pipe)>& work) {
   int port[2], word[2];
   Check(pipe(port) == 0 && pipe(word) == 0, "pipe");
   const pid_t pid = fork();
@@ -343,11 +343,11 @@ void Bandwidth(const Plan& plan, size_t message_bytes, uint64_t bytes) {
   const auto pairs = static_cast<uint64_t>(plan.pairs);
   const uint64_t messages = std::max<uint64_t>(bytes / (pairs * message_bytes), 5);
   const uint64_t each_bytes = messages * message_bytes;
-  const Child receiver = Fork([&](int port_pipe, int word_pipe) {
+  const Child receiver = Fork([&](int port_pipe, int signal_pipe) {
     const auto events = OpenEvents();
     std::vector<End> ends = Serve(events, plan, port_pipe);
     TakeAll(ends, each_bytes);
-    Check(write(word_pipe, "x", 1) == 1, "pipe");
+    Check(write(signal_pipe, "x", 1) == 1, "pipe");
     // Wait for the sender to disconnect. Closing first could discard credits that it still needs.
     Await(*events, RDMA_CM_EVENT_DISCONNECTED);
   });
@@ -357,7 +357,7 @@ void Bandwidth(const Plan& plan, size_t message_bytes, uint64_t bytes) {
   const double start = NowSec();
   const Asked asked = SendAll(ends, source, message_bytes, each_bytes);
   char word;
-  Check(read(receiver.word_pipe, &word, 1) == 1, "the receiver ended early");
+  Check(read(receiver.signal_pipe, &word, 1) == 1, "the receiver ended early");
   const double seconds = NowSec() - start;
   ByteChannelCounters sum;
   for (const End& end : ends) {
@@ -406,7 +406,7 @@ void Get(ByteChannel& channel, std::vector<uint8_t>* out, size_t bytes) {
 
 void Latency(const Plan& plan, size_t bytes, int turns) {
   Check(bytes > 0 && bytes <= kSourceBytes, "a message of 1 byte to 4 MiB");
-  const Child other = Fork([&](int port_pipe, int word_pipe) {
+  const Child other = Fork([&](int port_pipe, int signal_pipe) {
     const auto events = OpenEvents();
     std::vector<End> ends = Serve(events, plan, port_pipe);
     const Source source(ends[0].channel->domain());
@@ -415,7 +415,7 @@ void Latency(const Plan& plan, size_t bytes, int turns) {
       Get(*ends[0].channel, &out, bytes);
       Put(*ends[0].channel, source, bytes);
     }
-    Check(write(word_pipe, "x", 1) == 1, "pipe");
+    Check(write(signal_pipe, "x", 1) == 1, "pipe");
     Await(*events, RDMA_CM_EVENT_DISCONNECTED);
   });
   const auto events = OpenEvents();

@@ -19,7 +19,7 @@ void Set(Napi::Object& out, const char* name, uint64_t value) {
   out.Set(name, static_cast<double>(value));
 }
 
-uint64_t Wide(const Napi::Value& value) {
+uint64_t ToUint64(const Napi::Value& value) {
   return static_cast<uint64_t>(value.As<Napi::Number>().Int64Value());
 }
 
@@ -46,12 +46,13 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
  private:
   void SetPolicy(const Napi::CallbackInfo& info) {
     CodecPolicy policy = PolicyFrom(info, 0);
-    if (info[3].IsNumber()) policy.wire_bytes_per_sec = Wide(info[3]);
+    if (info[3].IsNumber()) policy.wire_bytes_per_sec = ToUint64(info[3]);
     chooser_.SetPolicy(policy);
   }
   Napi::Value Next(const Napi::CallbackInfo& info) {
-    if (info[0].IsBoolean()) chooser_.Steer(info[0].ToBoolean());
-    const CodecTrial trial = info[1].IsNumber() ? chooser_.Next(Wide(info[1])) : chooser_.Next();
+    if (info[0].IsBoolean()) chooser_.AdjustBias(info[0].ToBoolean());
+    const CodecTrial trial =
+        info[1].IsNumber() ? chooser_.Next(ToUint64(info[1])) : chooser_.Next();
     Napi::Object out = ChoiceObject(info.Env(), trial.choice);
     const bool has_rival = trial.rival.codec != Codec::kNone;
     out.Set("rival", has_rival ? ChoiceObject(info.Env(), trial.rival) : info.Env().Null());
@@ -64,22 +65,22 @@ class ChooserWrap : public Napi::ObjectWrap<ChooserWrap> {
   // one chunk. `chosen` describes the codec that was used, and `rival` (or null) a second codec
   // that was tried on the same bytes. Each is {codec, level, encodedBytes, cpuUs}.
   void Encoded(const Napi::CallbackInfo& info) {
-    const uint64_t raw_bytes = Wide(info[0]);
+    const uint64_t raw_bytes = ToUint64(info[0]);
     const auto read = [raw_bytes](const Napi::Value& value, CodecChoice* choice) -> CodecCost {
       if (!value.IsObject()) return {};
       const auto run = value.As<Napi::Object>();
       *choice = {CodecFrom(run.Get("codec")), run.Get("level").As<Napi::Number>().Int32Value()};
-      return {raw_bytes, Wide(run.Get("encodedBytes")), Wide(run.Get("cpuUs"))};
+      return {raw_bytes, ToUint64(run.Get("encodedBytes")), ToUint64(run.Get("cpuUs"))};
     };
     CodecTrial trial;
     const CodecCost cost = read(info[2], &trial.choice);
     const CodecCost rival_cost = read(info[3], &trial.rival);
-    chooser_.Encoded(trial, cost, rival_cost, Wide(info[1]));
+    chooser_.Encoded(trial, cost, rival_cost, ToUint64(info[1]));
   }
   // JavaScript method acknowledged(bytes, elapsedUs, starved): reports how many bytes the peer
   // acknowledged in an interval. `starved` means that the link could have carried more.
   void Acknowledged(const Napi::CallbackInfo& info) {
-    chooser_.Acknowledged(Wide(info[0]), Wide(info[1]), info[2].As<Napi::Boolean>());
+    chooser_.Acknowledged(ToUint64(info[0]), ToUint64(info[1]), info[2].As<Napi::Boolean>());
   }
 
   CodecChooser chooser_;
@@ -107,7 +108,7 @@ Napi::Value EncodeSample(const Napi::CallbackInfo& info) {
   const auto bytes = info[0].As<Napi::Uint8Array>();
   CodecPolicy policy = PolicyFrom(info, 1);
   const uint32_t chunk_bytes = info[4].As<Napi::Number>().Uint32Value();
-  const uint64_t wire_rate = Wide(info[5]);
+  const uint64_t wire_rate = ToUint64(info[5]);
   CodecChooser chooser(1);
   chooser.SetPolicy(policy);
   if (wire_rate > 0) chooser.Acknowledged(wire_rate, 1000000, false);

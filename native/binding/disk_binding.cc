@@ -42,7 +42,7 @@ void Require(int error, const char* what) {
   if (error != 0) throw std::system_error(error, std::generic_category(), what);
 }
 
-uint64_t Wide(const Napi::Value& value) {
+uint64_t ToUint64(const Napi::Value& value) {
   return static_cast<uint64_t>(value.As<Napi::Number>().Int64Value());
 }
 
@@ -52,9 +52,9 @@ PageSet* PagesFrom(const Napi::Value& value, uint64_t page_count) {
   throw Napi::RangeError::New(value.Env(), "the page set and the region differ in size");
 }
 
-// Converts a JavaScript {secret, hashes, filled} object, or null, into a Survey: a table with a
+// Converts a JavaScript {secret, hashes, filled} object, or null, into PageHashes: a table with a
 // keyed hash of each disk page, by which two hosts find the pages in which their images differ.
-std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page_count) {
+std::shared_ptr<disk::PageHashes> PageHashesFrom(const Napi::Value& value, uint64_t page_count) {
   if (value.IsNull()) return nullptr;
   const auto object = value.As<Napi::Object>();
   const auto hashes = RegionWrap::From(object.Get("hashes")).region();
@@ -63,7 +63,8 @@ std::shared_ptr<disk::Survey> SurveyFrom(const Napi::Value& value, uint64_t page
   }
   const disk::DiskSecret secret = DiskSecretFrom(object.Get("secret"));
   const PageSet& filled = *PagesFrom(object.Get("filled"), hashes->page_count());
-  return std::shared_ptr<disk::Survey>(new disk::Survey{PageHasher(secret.data()), hashes, filled});
+  return std::shared_ptr<disk::PageHashes>(
+      new disk::PageHashes{PageHasher(secret.data()), hashes, filled});
 }
 
 // The JavaScript class DiskImage. `new DiskImage(sizeBytes, digestKey, fd)` opens a raw image, and
@@ -73,8 +74,8 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(
         env, "DiskImage",
-        {InstanceMethod<&ImageWrap::Landing>("landing"), InstanceMethod<&ImageWrap::Scan>("scan"),
-         InstanceMethod<&ImageWrap::Digests>("digests"),
+        {InstanceMethod<&ImageWrap::DecodedChunk>("landing"),
+         InstanceMethod<&ImageWrap::Scan>("scan"), InstanceMethod<&ImageWrap::Digests>("digests"),
          InstanceMethod<&ImageWrap::ForgetDigests>("forgetDigests"),
          InstanceMethod<&ImageWrap::Flush>("flush"), InstanceMethod<&ImageWrap::Close>("close")});
   }
@@ -88,7 +89,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
 
  private:
   static std::unique_ptr<disk::Image> Open(const Napi::CallbackInfo& info) {
-    const uint64_t size_bytes = Wide(info[0]);
+    const uint64_t size_bytes = ToUint64(info[0]);
     if (info[2].IsNumber()) {
       return std::make_unique<disk::ImageFile>(info[2].As<Napi::Number>().Int32Value(), size_bytes);
     }
@@ -99,27 +100,27 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   // Reads the arguments (firstPage, pageCount) and returns firstPage + pageCount. Throws a
   // RangeError if that range extends beyond the disk.
   uint64_t EndOf(const Napi::CallbackInfo& info) const {
-    const uint64_t first = Wide(info[0]), count = Wide(info[1]), all = image_->page_count();
+    const uint64_t first = ToUint64(info[0]), count = ToUint64(info[1]), all = image_->page_count();
     if (first <= all && count <= all - first) return first + count;
     throw Napi::RangeError::New(info.Env(), "the page range is outside the disk");
   }
 
-  Napi::Value Landing(const Napi::CallbackInfo& info) {
+  Napi::Value DecodedChunk(const Napi::CallbackInfo& info) {
     return RegionWrap::New(info.Env(), disk::OpenImage::RegionOf(image_));
   }
 
   // JavaScript method scan(firstPage, pageCount, survey, done): answers with the number of pages
   // that OpenImage::Scan covered.
   void Scan(const Napi::CallbackInfo& info) {
-    const uint64_t first = Wide(info[0]), end = EndOf(info);
-    const auto survey = SurveyFrom(info[2], image_->page_count());
-    const auto filled = survey ? Hold(info[2].As<Napi::Object>().Get("filled")) : nullptr;
+    const uint64_t first = ToUint64(info[0]), end = EndOf(info);
+    const auto page_hashes = PageHashesFrom(info[2], image_->page_count());
+    const auto filled = page_hashes ? Hold(info[2].As<Napi::Object>().Get("filled")) : nullptr;
     const auto next = std::make_shared<uint64_t>(first);
-    const auto run = [image = image_, next, end, survey] {
-      Require(image->Scan(next.get(), end, survey.get()), "reading a disk image");
+    const auto run = [image = image_, next, end, page_hashes] {
+      Require(image->Scan(next.get(), end, page_hashes.get()), "reading a disk image");
     };
-    const auto answer = [first, next, survey, filled](Napi::Env env) -> Napi::Value {
-      if (survey) PageSetWrap::From(filled->Value()).set() = std::move(survey->filled);
+    const auto answer = [first, next, page_hashes, filled](Napi::Env env) -> Napi::Value {
+      if (page_hashes) PageSetWrap::From(filled->Value()).set() = std::move(page_hashes->filled);
       return Napi::Number::New(env, static_cast<double>(*next - first));
     };
     RunOnOwnThread(kThreadName, info[3], run, answer);
@@ -127,7 +128,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
 
   // JavaScript method digests(firstPage, pageCount, done).
   void Digests(const Napi::CallbackInfo& info) {
-    const uint64_t first = Wide(info[0]), end = EndOf(info);
+    const uint64_t first = ToUint64(info[0]), end = EndOf(info);
     const auto runs = std::make_shared<DigestRuns>();
     RunOnOwnThread(
         kThreadName, info[2],
@@ -167,7 +168,7 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
   explicit ContentsWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
     const disk::DiskSecret secret = DiskSecretFrom(info[0]);
     if (info[1].IsNumber()) {
-      contents_ = std::make_shared<disk::DiskContents>(secret, Wide(info[1]));
+      contents_ = std::make_shared<disk::DiskContents>(secret, ToUint64(info[1]));
     } else {
       const ImageWrap* wrap = ImageWrap::Unwrap(info[1].As<Napi::Object>());
       contents_ = std::make_shared<disk::DiskContents>(secret, wrap->image());
@@ -199,7 +200,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
                     info[1].As<Napi::String>(),
                     info[2].As<Napi::String>(),
                     info[3].As<Napi::String>(),
-                    SurveyFrom(info[4], page_count_),
+                    PageHashesFrom(info[4], page_count_),
                     info[5].IsNull() ? nullptr : DiskContentsFrom(info[5])};
   }
   ~DiskReaderWrap() override { Cancel(); }
@@ -217,7 +218,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
   // disk, and adds the pages that must be sent to `pages`. Calls must not overlap.
   void Next(const Napi::CallbackInfo& info) {
     PageSet* pages = PagesFrom(info[0], page_count_);
-    const uint64_t bytes_max = Wide(info[1]);
+    const uint64_t bytes_max = ToUint64(info[1]);
     const auto run = [state = state_, pages, bytes_max] {
       state->seen_bytes = Reader(state.get())->Next(pages, bytes_max);
     };
@@ -259,7 +260,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
 // JavaScript function createSparseRegion(pageCount): returns private memory that is allocated only
 // where it is written.
 Napi::Value CreateSparseRegion(const Napi::CallbackInfo& info) {
-  const uint64_t size_bytes = Wide(info[0]) * kPageBytes;
+  const uint64_t size_bytes = ToUint64(info[0]) * kPageBytes;
   const auto region = WithNativeErrors(info.Env(), [&] { return Region::Scratch(size_bytes); });
   // Turn off transparent huge pages. The region is as large as a disk, and with huge pages a few
   // scattered writes would allocate nearly all of it.
@@ -314,8 +315,8 @@ void ReadPieces(const Napi::CallbackInfo& info) {
   const int fd = info[0].As<Napi::Number>();
   const auto given = info[1].As<Napi::Array>();
   std::vector<uint64_t> offsets;
-  for (uint32_t i = 0; i < given.Length(); i++) offsets.push_back(Wide(given.Get(i)));
-  const uint64_t bytes = Wide(info[2]);
+  for (uint32_t i = 0; i < given.Length(); i++) offsets.push_back(ToUint64(given.Get(i)));
+  const uint64_t bytes = ToUint64(info[2]);
   const auto read = std::make_shared<std::vector<uint8_t>>();
   const auto run = [fd, offsets, bytes, read] {
     read->reserve(offsets.size() * std::min<uint64_t>(bytes, 1 << 20));

@@ -25,7 +25,7 @@ uint64_t ThreadNs() {
 }
 
 template <typename Each>
-uint64_t Timed(const uint8_t* pages, size_t count, Each each) {
+uint64_t MeasureTime(const uint8_t* pages, size_t count, Each each) {
   const uint64_t start_ns = ThreadNs();
   for (size_t i = 0; i < count; i++) {
     if (i + 1 < count) PrefetchPage(pages + (i + 1) * kPageBytes);
@@ -42,7 +42,7 @@ class Encoding {
   uint64_t Run(const uint8_t* pages, size_t count) {
     Begin();
     uint64_t page = 0;
-    return Timed(pages, count, [&](const uint8_t* bytes) {
+    return MeasureTime(pages, count, [&](const uint8_t* bytes) {
       if (encoder_.full()) Begin();
       encoder_.Add(page++, bytes);
     });
@@ -63,12 +63,12 @@ class Encoding {
 // `peerPages` other pages, and computing strong hashes.
 Napi::Value FingerprintSample(const Napi::CallbackInfo& info) {
   const auto bytes = info[0].As<Napi::Uint8Array>();
-  const size_t told = info[1].As<Napi::Number>().Uint32Value();
+  const size_t summary_pages = info[1].As<Napi::Number>().Uint32Value();
   const size_t count = bytes.ByteLength() / kPageBytes;
   static constexpr uint8_t secret[kContentSecretBytesMin] = {1};
   const auto key = std::make_shared<const ContentKey>(secret, sizeof secret);
-  std::vector<uint32_t> fingerprints(told);
-  for (size_t i = 0; i < told; i++) {
+  std::vector<uint32_t> fingerprints(summary_pages);
+  for (size_t i = 0; i < summary_pages; i++) {
     fingerprints[i] = ShortFingerprint(key->Fingerprint(~PageCrc{i}));
   }
   PeerContents peer(key, std::move(fingerprints));
@@ -79,12 +79,12 @@ Napi::Value FingerprintSample(const Napi::CallbackInfo& info) {
   // The passes alternate, so that other load on the machine affects all passes alike.
   for (size_t round = 0; round < rounds; round++) {
     raw_ns += without.Run(bytes.Data(), count);
-    hash_ns += Timed(bytes.Data(), count,
-                     [&](const uint8_t* page) { sum += key->Fingerprint(CrcOfPage(page)); });
+    hash_ns += MeasureTime(bytes.Data(), count,
+                           [&](const uint8_t* page) { sum += key->Fingerprint(CrcOfPage(page)); });
     both_ns += with.Run(bytes.Data(), count);
   }
   const uint64_t strong_ns =
-      Timed(bytes.Data(), count, [&](const uint8_t* page) { sum += key->Hash(page)[0]; });
+      MeasureTime(bytes.Data(), count, [&](const uint8_t* page) { sum += key->Hash(page)[0]; });
   Napi::Object out = Napi::Object::New(info.Env());
   const auto set = [&](const char* name, uint64_t value) {
     out.Set(name, Napi::Number::New(info.Env(), static_cast<double>(value)));

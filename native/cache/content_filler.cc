@@ -14,7 +14,7 @@ namespace {
 // The nice value of the thread that fills the cache. SCHED_IDLE is not used, because the thread
 // could then starve while it holds the cache's lock.
 constexpr int kNiceness = 15;
-constexpr uint64_t kPagesPerLook = 64;
+constexpr uint64_t kPagesPerCheck = 64;
 
 // A file that cannot be searched is not cached.
 uint64_t NextData(const Region& region, uint64_t page) {
@@ -89,7 +89,7 @@ void ContentFiller::Store(Region& region) {
   alignas(4096) uint8_t copy[kPageBytes];
   for (uint64_t page = 0, count = 0; (page = NextData(region, page)) < region.page_count();
        page++) {
-    if (count++ % kPagesPerLook == 0 && stopping()) return;
+    if (count++ % kPagesPerCheck == 0 && stopping()) return;
     region.Read(page, copy);
     if (region.error() != 0) return;
     if (IsZeroPage(copy)) continue;

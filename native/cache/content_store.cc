@@ -85,12 +85,12 @@ struct ContentStore::Segment {
   uint64_t used = 0;
   // One page stored in this segment: the first 8 bytes of its hash, its 32-bit fingerprint, and its
   // position in the segment's files.
-  struct Held {
+  struct StoredPage {
     uint64_t prefix;
     uint32_t fingerprint;
     uint32_t slot;
   };
-  std::vector<Held> held;
+  std::vector<StoredPage> stored_pages;
 
   ~Segment() {
     if (pages_fd >= 0) close(pages_fd);
@@ -202,7 +202,7 @@ void ContentStore::LoadSegment(uint64_t id) {
 void ContentStore::Index(const std::shared_ptr<Segment>& segment, const SegmentEntry& entry,
                          uint32_t slot) {
   const uint64_t prefix = PrefixOf(entry.hash);
-  segment->held.push_back({prefix, ShortFingerprint(entry.fingerprint), slot});
+  segment->stored_pages.push_back({prefix, ShortFingerprint(entry.fingerprint), slot});
   places_[prefix] = {segment, slot};
 }
 
@@ -248,8 +248,8 @@ uint64_t ContentStore::Bytes() const {
 }
 
 void ContentStore::Remove(const std::shared_ptr<Segment>& segment) {
-  for (const Segment::Held& held : segment->held) {
-    const auto found = places_.find(held.prefix);
+  for (const Segment::StoredPage& stored_page : segment->stored_pages) {
+    const auto found = places_.find(stored_page.prefix);
     if (found == places_.end() || found->second.segment != segment) continue;
     places_.erase(found);
     counters_.evicted_pages++;
@@ -297,7 +297,7 @@ bool ContentStore::Begin() {
   return true;
 }
 
-void ContentStore::Seal() {
+void ContentStore::CloseSegment() {
   close(open_->index_fd);
   open_->index_fd = -1;
   open_.reset();
@@ -315,13 +315,13 @@ bool ContentStore::Append(const uint8_t* page, const SegmentEntry& entry) {
   std::lock_guard<std::mutex> lock(mutex_);
   if (!written) {
     counters_.write_errors++;
-    Seal();
+    CloseSegment();
     return false;
   }
   open_->slots++;
   Index(open_, entry, slot);
   counters_.stored_pages++;
-  if (open_->slots == segment_pages_) Seal();
+  if (open_->slots == segment_pages_) CloseSegment();
   return true;
 }
 
@@ -342,11 +342,11 @@ void ContentStore::Summarise() {
   for (const std::shared_ptr<Segment>& segment : segments) {
     // Lock for one segment at a time, so that readers are not blocked for the whole pass.
     std::lock_guard<std::mutex> lock(mutex_);
-    for (const Segment::Held& held : segment->held) {
+    for (const Segment::StoredPage& stored_page : segment->stored_pages) {
       if (fingerprints.size() == kSummaryPagesMax) break;
-      const auto found = places_.find(held.prefix);
+      const auto found = places_.find(stored_page.prefix);
       if (found == places_.end() || found->second.segment != segment) continue;
-      fingerprints.push_back(held.fingerprint);
+      fingerprints.push_back(stored_page.fingerprint);
     }
   }
   auto summary = std::make_shared<const ContentSummary>(dwcp::Summarise(&fingerprints));

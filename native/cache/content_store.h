@@ -66,7 +66,7 @@ class ContentStore final : public ContentSource {
   void Index(const std::shared_ptr<Segment>& segment, const SegmentEntry& entry, uint32_t slot);
   // Starts a new segment for appending, and evicts old segments to make space for it.
   bool Begin();
-  void Seal();
+  void CloseSegment();
   void EvictOne();
   void Remove(const std::shared_ptr<Segment>& segment);
   uint64_t Bytes() const;

@@ -8,7 +8,7 @@ namespace {
 // A page that the peer reported as cached is sent as a hash, and the peer refuses the hash if it
 // has since evicted the page. After this many refusals, hashes are sent only while the peer accepts
 // at least a quarter of them.
-constexpr uint64_t kRefusedGiven = 1024;
+constexpr uint64_t kRefusalsTolerated = 1024;
 // Fingerprints per Bloom filter word, two bits each. This gives about 5 % false positives.
 constexpr size_t kPerWord = 8;
 constexpr int kWordBitsMax = 20;
@@ -32,7 +32,7 @@ PeerContents::PeerContents(std::shared_ptr<const ContentKey> key,
   }
 }
 
-bool PeerContents::Told(uint32_t fingerprint) const {
+bool PeerContents::HasFingerprint(uint32_t fingerprint) const {
   const uint64_t wanted = BitsOf(fingerprint);
   if ((bloom_[fingerprint >> shift_] & wanted) != wanted) return false;
   return std::binary_search(fingerprints_.begin(), fingerprints_.end(), fingerprint);
@@ -41,8 +41,8 @@ bool PeerContents::Told(uint32_t fingerprint) const {
 bool PeerContents::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
   if (fingerprints_.empty()) return false;
   const uint32_t wanted = ShortFingerprint(key_->Fingerprint(crc));
-  if (!Told(wanted)) return false;
-  if (refused_ > kRefusedGiven && refused_ > named_ / 4 * 3) return false;
+  if (!HasFingerprint(wanted)) return false;
+  if (refused_ > kRefusalsTolerated && refused_ > named_ / 4 * 3) return false;
   named_++;
   *hash = key_->Hash(bytes);
   return true;

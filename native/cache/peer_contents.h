@@ -18,7 +18,7 @@ class PeerContents final : public ContentFilter {
   void Refused() override { refused_++; }
 
  private:
-  bool Told(uint32_t fingerprint) const;
+  bool HasFingerprint(uint32_t fingerprint) const;
 
   std::shared_ptr<const ContentKey> key_;
   std::vector<uint32_t> fingerprints_;

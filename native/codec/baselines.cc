@@ -61,13 +61,14 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
     slot = place - 1;
     if (slots_[slot].seq >= seq) return -1;
     *base = slots_[slot].digest;
-    if (MayBase(slots_[slot].seq, acked_seq)) length = EncodeDelta(Sent(slot), bytes, out);
+    if (MayUseAsBase(slots_[slot].seq, acked_seq)) length = EncodeDelta(Sent(slot), bytes, out);
     // The page equals the version that the peer has acknowledged. Keep that version as the base for
     // later deltas.
     if (length == 0) return 0;
   } else {
-    const bool is_worth = place == kSent || has_time || stripe.filled < kAlwaysKept / kStripes;
-    slot = is_worth ? Claim(stripe, place == kSent) : static_cast<uint32_t>(slots_.size());
+    const bool is_worth_keeping =
+        place == kSent || has_time || stripe.filled < kAlwaysKept / kStripes;
+    slot = is_worth_keeping ? Claim(stripe, place == kSent) : static_cast<uint32_t>(slots_.size());
     if (slot == slots_.size()) {
       place = kSent;
       return -1;
@@ -86,7 +87,7 @@ int Baselines::Advance(uint64_t page, uint64_t seq, uint64_t acked_seq, const ui
 
 void Baselines::Copy(uint32_t slot, const uint8_t* bytes) {
   uint32_t& place = slots_[slot].place;
-  if (place == kNowhere) place = used_.fetch_add(1, std::memory_order_relaxed);
+  if (place == kNoSlot) place = used_.fetch_add(1, std::memory_order_relaxed);
   std::memcpy(arena_->page(place), bytes, kPageBytes);
 }
 

@@ -45,7 +45,7 @@ class Baselines {
   // Special values in `slot_of_`. kNever: the page was never sent. kSent: it was sent, but that
   // version is not stored, so no delta can be based on it.
   static constexpr uint32_t kNever = 0, kSent = ~0u;
-  static constexpr uint32_t kNowhere = ~0u;
+  static constexpr uint32_t kNoSlot = ~0u;
   static constexpr uint32_t kProbesMax = 16;
   // The pages that are copied when first sent even without time to spare: 16 MiB.
   static constexpr uint32_t kAlwaysKept = 4096;
@@ -55,8 +55,8 @@ class Baselines {
     PageDigest digest = 0;
     uint32_t page = 0;
     bool used = false;
-    bool changed = false;       // changed since the eviction clock hand last passed
-    uint32_t place = kNowhere;  // the copy's page in the arena, assigned at first use
+    bool changed = false;      // changed since the eviction clock hand last passed
+    uint32_t place = kNoSlot;  // the copy's page in the arena, assigned at first use
   };
   struct Stripe {
     std::mutex mutex;

@@ -8,17 +8,17 @@ namespace {
 
 // The typical speed (bytes per second on one core) and compression ratio of each codec in
 // kCodecLadder, as measured by `dwcp bench encoding` on memory images.
-struct Usual {
+struct CodecProfile {
   double rate, ratio;
 };
-constexpr std::array<Usual, kCodecLadder.size()> kUsual = {{{3000e6, 1.0},
-                                                            {900e6, 2.05},
-                                                            {550e6, 2.65},
-                                                            {430e6, 2.74},
-                                                            {320e6, 2.8},
-                                                            {150e6, 2.9},
-                                                            {85e6, 2.97},
-                                                            {40e6, 3.0}}};
+constexpr std::array<CodecProfile, kCodecLadder.size()> kTypicalProfiles = {{{3000e6, 1.0},
+                                                                             {900e6, 2.05},
+                                                                             {550e6, 2.65},
+                                                                             {430e6, 2.74},
+                                                                             {320e6, 2.8},
+                                                                             {150e6, 2.9},
+                                                                             {85e6, 2.97},
+                                                                             {40e6, 3.0}}};
 constexpr size_t kLz4Step = 1, kZstdStep = 2, kThoroughStep = 4;
 // The estimates start from the typical figures above, which count as if they had been measured on
 // this many bytes. Real measurements soon outweigh them.
@@ -29,11 +29,11 @@ constexpr double kUsualBytes = 1 << 20;
 constexpr double kChunkWeight = 1.0 / 16, kTrialWeight = 1.0 / 8;
 // A comparison of two codecs is ignored if either saves less than this fraction of the bytes.
 constexpr double kGainMin = 0.02;
-constexpr double kGainMost = 0.99;
+constexpr double kGainMax = 0.99;
 // How many chunks pass between two trials, in which a chunk is also compressed with the next weaker
 // or stronger codec for comparison. Incompressible data gets trials more often: they are cheap on
 // such data, and soon show when it becomes compressible again.
-constexpr uint32_t kTrialEvery = 32, kTrialEveryInVain = 4;
+constexpr uint32_t kTrialEvery = 32, kTrialEveryIncompressible = 4;
 // Assume that encoder threads get at most this fraction of a CPU each, since VMs need CPU too.
 constexpr double kPlanned = 0.85;
 // The smoothing factor for the measured fraction of a CPU that encoder threads get. It averages
@@ -41,19 +41,19 @@ constexpr double kPlanned = 0.85;
 constexpr double kShareWeight = 1.0 / 64;
 // Caps on the time recorded for one chunk, so that a brief stall of the machine does not skew the
 // estimates. The first is in microseconds, and the second is a multiple of the expected CPU time.
-constexpr double kTurnMostUs = 100e3, kWorkMost = 4;
+constexpr double kTurnUsMax = 100e3, kWorkFactorMax = 4;
 // While the link is not saturated, its true capacity is unknown. The estimate is then raised by
-// kStarvedGrowth per interval, but only if the link carried kNearly of the estimate or kMost of
-// what the encoder threads can produce.
-constexpr double kStarvedGrowth = 1.02, kNearly = 0.95, kMost = 0.8;
+// kStarvedGrowth per interval, but only if the link carried kEstimateFractionMin of the estimate or
+// kOutputFractionMin of what the encoder threads can produce.
+constexpr double kStarvedGrowth = 1.02, kEstimateFractionMin = 0.95, kOutputFractionMin = 0.8;
 constexpr double kWireWeight = 0.2;
 // How far one chunk moves the choice, in steps of the ladder.
-constexpr double kLean = 1.0 / 8, kLeanMost = 2;
+constexpr double kBiasStep = 1.0 / 8, kBiasMax = 2;
 // A wire that carries less than this share of its known rate does not limit the transfer.
 constexpr double kBusyShare = 0.75;
 // Below this rate, copying a page takes a few percent of the time that the link needs for it.
-constexpr double kLeisurelyBelow = 20e6;
-constexpr double kAlwaysCompressedBelow = kUsual[kLz4Step].rate / 2;
+constexpr double kSlowLinkRate = 20e6;
+constexpr double kAlwaysCompressedBelow = kTypicalProfiles[kLz4Step].rate / 2;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
 constexpr double kWireMax = 20e9;
 
@@ -72,7 +72,7 @@ void CodecChooser::Sum::Add(const Sum& now, double weight) {
 
 CodecChooser::CodecChooser(uint32_t workers) : workers_(workers) {
   const auto usual = [](size_t step) -> Sum {
-    const Usual& figures = kUsual[step];
+    const CodecProfile& figures = kTypicalProfiles[step];
     return {kUsualBytes, kUsualBytes * (1 - 1 / figures.ratio), kUsualBytes * 1e6 / figures.rate};
   };
   recent_ = usual(kLz4Step);
@@ -90,9 +90,9 @@ void CodecChooser::SetPolicy(const CodecPolicy& policy) {
   wire_measured_ = false;
 }
 
-double CodecChooser::Share() const { return std::min(kPlanned, cpu_us_ / took_us_); }
+double CodecChooser::CpuShare() const { return std::min(kPlanned, cpu_us_ / took_us_); }
 
-CodecChooser::Sum CodecChooser::Converted(Sum sum, size_t from, size_t to) const {
+CodecChooser::Sum CodecChooser::PredictForCodec(Sum sum, size_t from, size_t to) const {
   for (; from < to; from++) {
     sum.saved *= pairs_[from].upper.saved / pairs_[from].lower.saved;
     sum.us *= pairs_[from].upper.us / pairs_[from].lower.us;
@@ -105,15 +105,15 @@ CodecChooser::Sum CodecChooser::Converted(Sum sum, size_t from, size_t to) const
 }
 
 CodecChooser::Estimate CodecChooser::Of(size_t step) const {
-  if (step < kLz4Step) return {kUsual[step].rate, 1};
-  const Sum sum = Converted(recent_, kLz4Step, step);
-  return {sum.raw * 1e6 / sum.us, 1 / (1 - std::min(kGainMost, sum.saved / sum.raw))};
+  if (step < kLz4Step) return {kTypicalProfiles[step].rate, 1};
+  const Sum sum = PredictForCodec(recent_, kLz4Step, step);
+  return {sum.raw * 1e6 / sum.us, 1 / (1 - std::min(kGainMax, sum.saved / sum.raw))};
 }
 
 size_t CodecChooser::BestStep() const {
   size_t best = 0;
   double most = 0;
-  const double workers = workers_ * Share();
+  const double workers = workers_ * CpuShare();
   for (size_t step = 0; step < kCodecLadder.size(); step++) {
     const Estimate figures = Of(step);
     const double through = std::min(workers * figures.rate, wire_rate_ * figures.ratio);
@@ -136,8 +136,8 @@ CodecChoice CodecChooser::Best() const {
 }
 
 // The estimates are averages, and cannot know what else needs the processors. The queue shows that
-// at once. The best rate usually lies between two codecs, and leaning back and forth mixes them.
-void CodecChooser::Steer(bool is_link_full) {
+// at once. The best rate usually lies between two codecs, and alternating mixes them.
+void CodecChooser::AdjustBias(bool is_link_full) {
   // A slow receiver fills the queue too, and no codec helps against that.
   is_link_full_ = is_link_full && is_wire_busy_;
   const size_t best = BestStep();
@@ -146,34 +146,34 @@ void CodecChooser::Steer(bool is_link_full) {
   // LZ4 would then add half again to the bytes, and gain little.
   const size_t least = best >= kThoroughStep ? kZstdStep : kLz4Step;
   // The steps above the thorough one cost several times as much, for a few percent.
-  const double most = best < kThoroughStep ? kLeanMost : 1;
-  lean_ = std::clamp(lean_ + (is_link_full_ ? kLean : -kLean), -static_cast<double>(best - least),
-                     most);
+  const double most = best < kThoroughStep ? kBiasMax : 1;
+  bias_ = std::clamp(bias_ + (is_link_full_ ? kBiasStep : -kBiasStep),
+                     -static_cast<double>(best - least), most);
 }
 
-size_t CodecChooser::LeaningStep() const {
+size_t CodecChooser::BiasedStep() const {
   const size_t best = BestStep();
   if (best < kLz4Step) return best;
-  const double step = std::round(static_cast<double>(best) + lean_);
+  const double step = std::round(static_cast<double>(best) + bias_);
   return static_cast<size_t>(std::clamp<double>(step, kLz4Step, kCodecLadder.size() - 1));
 }
 
 // A thorough codec saves a few percent of a chunk's time on the wire. That is lost many times over
 // if the wire runs dry meanwhile, as it would at the start of every round.
 size_t CodecChooser::StepInTime(size_t step, uint64_t backlog_bytes) const {
-  if (wire_rate_ < kLeisurelyBelow) return step;
+  if (wire_rate_ < kSlowLinkRate) return step;
   const double backlog_sec = static_cast<double>(backlog_bytes) / wire_rate_;
-  while (step > kZstdStep && kUsualBytes / (Of(step).rate * Share()) > backlog_sec) step--;
+  while (step > kZstdStep && kUsualBytes / (Of(step).rate * CpuShare()) > backlog_sec) step--;
   return step;
 }
 
-bool CodecChooser::has_time() const { return is_link_full_ && wire_rate_ < kLeisurelyBelow; }
+bool CodecChooser::has_time() const { return is_link_full_ && wire_rate_ < kSlowLinkRate; }
 
 CodecTrial CodecChooser::Next(uint64_t backlog_bytes) {
   if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  const size_t best = StepInTime(LeaningStep(), backlog_bytes);
-  const bool in_vain = Of(kZstdStep).ratio < 1 + kGainMin;
-  const uint32_t every = in_vain ? kTrialEveryInVain : kTrialEvery;
+  const size_t best = StepInTime(BiasedStep(), backlog_bytes);
+  const bool is_incompressible = Of(kZstdStep).ratio < 1 + kGainMin;
+  const uint32_t every = is_incompressible ? kTrialEveryIncompressible : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};
   // While sending uncompressed is best, no codec gets measured, so compress an occasional chunk as
   // a probe. Use zstd, because LZ4 saves nothing on some content that zstd can compress.
@@ -188,16 +188,16 @@ void CodecChooser::Encoded(const CodecTrial& trial, const CodecCost& cost,
   if (!is_trial) {
     const auto worked_us = static_cast<double>(cost.cpu_us);
     const double waited_us = std::max(0.0, static_cast<double>(took_us) - worked_us);
-    const double cpu_us = std::min(kTurnMostUs, worked_us);
+    const double cpu_us = std::min(kTurnUsMax, worked_us);
     cpu_us_ += cpu_us - kShareWeight * cpu_us_;
-    took_us_ += cpu_us + std::min(kTurnMostUs, waited_us) - kShareWeight * took_us_;
+    took_us_ += cpu_us + std::min(kTurnUsMax, waited_us) - kShareWeight * took_us_;
   }
   const size_t step = StepOf(trial.choice), rival = StepOf(trial.rival);
   if (step < kLz4Step || step == kCodecLadder.size() || cost.raw_bytes == 0) return;
   const auto sum = [this](const CodecCost& of, size_t by) -> Sum {
     const auto raw = static_cast<double>(of.raw_bytes);
     const auto saved = static_cast<double>(of.raw_bytes - std::min(of.raw_bytes, of.encoded_bytes));
-    const double most_us = kWorkMost * raw * 1e6 / Of(by).rate;
+    const double most_us = kWorkFactorMax * raw * 1e6 / Of(by).rate;
     return {raw, saved, std::clamp(static_cast<double>(of.cpu_us), 1.0, std::max(1.0, most_us))};
   };
   const Sum now = sum(cost, step);
@@ -210,7 +210,7 @@ void CodecChooser::Encoded(const CodecTrial& trial, const CodecCost& cost,
       pair.upper.Add(upper, kTrialWeight);
     }
   }
-  recent_.Add(Converted(now, step, kLz4Step), kChunkWeight);
+  recent_.Add(PredictForCodec(now, step, kLz4Step), kChunkWeight);
 }
 
 void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) {
@@ -221,8 +221,8 @@ void CodecChooser::Acknowledged(uint64_t bytes, uint64_t took_us, bool starved) 
     // The link was not saturated, so `rate` is only a lower bound of its capacity. Raise the
     // estimate a little, unless there was little to send. A saturated interval will correct it.
     const Estimate best = Of(BestStep());
-    const double made = workers_ * Share() * best.rate / best.ratio;
-    if (rate < std::min(wire_rate_ * kNearly, made * kMost)) return;
+    const double made = workers_ * CpuShare() * best.rate / best.ratio;
+    if (rate < std::min(wire_rate_ * kEstimateFractionMin, made * kOutputFractionMin)) return;
     const double grown = std::min(wire_rate_ * kStarvedGrowth, kWireMax);
     // Move only part of the way towards `rate`: acknowledgements come in bursts, so one fast
     // interval does not prove that the link is faster.

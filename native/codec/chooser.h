@@ -29,8 +29,8 @@ class CodecChooser {
   // acknowledged yet.
   CodecTrial Next(uint64_t backlog_bytes = UINT64_MAX);
   // Says, for a chunk, whether the encoders had to wait for the link or the link has to wait for
-  // them. Next leans to stronger or cheaper codecs than Best, until neither waits.
-  void Steer(bool is_link_full);
+  // them. Next is biased to stronger or cheaper codecs than Best, until neither waits.
+  void AdjustBias(bool is_link_full);
   // Whether the processors have time for work that saves few bytes.
   bool has_time() const;
   // Returns the codec with the highest estimated throughput, or the one that the policy prescribes.
@@ -63,14 +63,14 @@ class CodecChooser {
     double ratio;  // page bytes per encoded byte
   };
   // The fraction of elapsed time for which the encoder threads actually get a CPU.
-  double Share() const;
+  double CpuShare() const;
   Estimate Of(size_t step) const;
   size_t BestStep() const;
-  size_t LeaningStep() const;
+  size_t BiasedStep() const;
   size_t StepInTime(size_t step, uint64_t backlog_bytes) const;
   // Predicts what codec `to` would have saved and cost on the data for which `sum` was measured
   // with codec `from`. Both are indices into kCodecLadder.
-  Sum Converted(Sum sum, size_t from, size_t to) const;
+  Sum PredictForCodec(Sum sum, size_t from, size_t to) const;
 
   CodecPolicy policy_;
   uint32_t workers_;
@@ -81,7 +81,7 @@ class CodecChooser {
   // Moving sums of the CPU time and the elapsed time spent on encoding. They start equal, which
   // assumes that encoder threads never wait for a CPU.
   double cpu_us_ = 100e3, took_us_ = 100e3;
-  double lean_ = 0;  // in steps of kCodecLadder
+  double bias_ = 0;  // in steps of kCodecLadder
   bool is_link_full_ = true;
   bool is_wire_busy_ = true;  // in the last interval
   uint32_t turns_ = 0;

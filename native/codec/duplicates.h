@@ -27,8 +27,8 @@ class Duplicates {
 
   // Records that `page` is sent with this digest in chunk `seq`. Returns another page that was last
   // sent with the same digest, if the peer has acknowledged it.
-  std::optional<uint32_t> Note(uint64_t page, PageDigest digest, PageCrc crc, uint64_t seq,
-                               uint64_t acked_seq) {
+  std::optional<uint32_t> RecordAndFind(uint64_t page, PageDigest digest, PageCrc crc, uint64_t seq,
+                                        uint64_t acked_seq) {
     SetTag(page, TagOf(digest));
     const uint64_t at = (digest >> 32) % buckets_.size();
     std::lock_guard<std::mutex> lock(stripes_[at % kStripes]);
@@ -41,7 +41,7 @@ class Duplicates {
       }
       // An unacknowledged page keeps its entry, for later duplicates.
       if (entry.seq != 0 && entry.page != page && Tag(entry.page) == TagOf(digest)) {
-        return MayBase(entry.seq, acked_seq) ? std::optional(entry.page) : std::nullopt;
+        return MayUseAsBase(entry.seq, acked_seq) ? std::optional(entry.page) : std::nullopt;
       }
       place = &entry;
       break;
@@ -51,7 +51,7 @@ class Duplicates {
     return std::nullopt;
   }
 
-  // The peer no longer has what was last noted for this page, or never got it.
+  // The peer no longer has what was last recorded for this page, or never got it.
   void Forget(uint64_t page) {
     if (Tag(page) != 0) SetTag(page, 0);
   }

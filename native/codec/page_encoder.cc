@@ -12,7 +12,7 @@ namespace dwcp {
 namespace {
 
 // The largest compressed size that still saves enough to justify decompression at the peer.
-size_t WorthBytes(size_t raw_bytes) { return raw_bytes - raw_bytes / 32; }
+size_t WorthwhileBytesMax(size_t raw_bytes) { return raw_bytes - raw_bytes / 32; }
 // Smaller payloads gain nothing from compression.
 constexpr size_t kCodecBytesMin = 64;
 
@@ -65,7 +65,8 @@ void PageEncoder::Add(uint64_t page, const void* bytes) {
   if (baselines != nullptr) {
     if (context_.whole) baselines->Forget(page);
     digest = baselines->digester().Digest(copy);
-    duplicate = baselines->duplicates().Note(page, digest, crc, context_.seq, context_.acked_seq);
+    duplicate =
+        baselines->duplicates().RecordAndFind(page, digest, crc, context_.seq, context_.acked_seq);
   }
   if (AddDelta(page, digest)) {
     Name(page, EntryKind::kDelta);
@@ -137,7 +138,7 @@ void PageEncoder::Encode(const CodecTrial& trial, uint8_t* out) {
 uint32_t PageEncoder::Compress(CodecChoice choice, uint8_t* out) {
   const size_t bytes = result_.raw_bytes;
   const size_t encoded =
-      compressor_.Compress(choice, payload_.get(), bytes, out, WorthBytes(bytes));
+      compressor_.Compress(choice, payload_.get(), bytes, out, WorthwhileBytesMax(bytes));
   return encoded == 0 ? result_.raw_bytes : static_cast<uint32_t>(encoded);
 }
 

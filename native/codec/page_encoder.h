@@ -33,10 +33,10 @@ struct EncodedPages {
   uint32_t zero = 0, known = 0, delta = 0, copied = 0, whole = 0;  // pages
   uint32_t rival_bytes = 0;  // the payload's size under the rival codec; 0 without a trial
   uint64_t codec_us = 0, rival_us = 0;  // processor time
-  uint32_t pages() const { return zero + named() + whole; }
+  uint32_t pages() const { return zero + refusable() + whole; }
   // The number of pages sent as a reference to data at the peer. The peer refuses such a page if it
   // lacks that data.
-  uint32_t named() const { return known + delta + copied; }
+  uint32_t refusable() const { return known + delta + copied; }
   // The cost of the chunk with the chosen codec alone. `cpu_us` is the chunk's total CPU time, from
   // which the time of a second codec that ran only for comparison is subtracted.
   CodecCost Cost(uint64_t cpu_us) const { return {raw_bytes, encoded_bytes, cpu_us - rival_us}; }
@@ -49,13 +49,13 @@ struct EncodedPages {
 class PageEncoder {
  public:
   // Starts a new chunk. `map` receives the list of the chunk's pages, one entry per run of pages,
-  // and must have room for kMapEntriesMax entries.
+  // and must have space for kMapEntriesMax entries.
   void Begin(MapEntry* map, uint32_t chunk_bytes, const EncodeContext& context);
   // Whether the chunk is so full that one more page might not fit into it.
   bool full() const;
   // Pages must ascend. `bytes` may change during the call: encoding works on one copy.
   void Add(uint64_t page, const void* bytes);
-  // Writes the chunk's payload to `out`, compressed if that saves enough. `out` must have room for
+  // Writes the chunk's payload to `out`, compressed if that saves enough. `out` must have space for
   // the `chunk_bytes` that were passed to Begin.
   EncodedPages Finish(const CodecTrial& trial, uint8_t* out);
 

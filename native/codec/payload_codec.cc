@@ -49,9 +49,9 @@ size_t Compressor::Compress(CodecChoice choice, const uint8_t* in, size_t bytes,
   ZSTD_inBuffer input{in, 0, 0};
   do {
     input.size += std::min(settings.block_bytes, bytes - input.size);
-    const ZSTD_EndDirective then = input.size < bytes ? ZSTD_e_flush : ZSTD_e_end;
+    const ZSTD_EndDirective directive = input.size < bytes ? ZSTD_e_flush : ZSTD_e_end;
     // Anything but 0 is an error, or bytes that do not fit.
-    if (ZSTD_compressStream2(zstd_, &output, &input, then) != 0) return 0;
+    if (ZSTD_compressStream2(zstd_, &output, &input, directive) != 0) return 0;
   } while (input.size < bytes);
   return output.pos;
 }

@@ -15,14 +15,14 @@ class BusyBytes {
   // Below 1 GB/s the bottleneck is the network or the guest, not the CPU cache.
   static constexpr double kFastRate = 1000;
 
-  uint64_t bytes() const { return tick_ < kUsualTicks ? usual_ : Tried(); }
+  uint64_t bytes() const { return tick_ < kUsualTicks ? usual_ : TrialBytes(); }
 
   // Call once per timer tick with the link's throughput in that tick, in bytes per microsecond.
   void Measure(double rate) {
     if (rate < kFastRate) {
       // The link is too slow for the amount in flight to matter. If a different amount was being
       // tried, count that attempt as failed.
-      if (tick_ >= kUsualTicks) Judge(false);
+      if (tick_ >= kUsualTicks) Evaluate(false);
       return Restart();
     }
     tick_++;
@@ -32,7 +32,7 @@ class BusyBytes {
       usual_rate_ += rate / (kUsualTicks - 1);
       return;
     }
-    Judge(rate > usual_rate_ * kGain);
+    Evaluate(rate > usual_rate_ * kGain);
     Restart();
   }
 
@@ -42,13 +42,13 @@ class BusyBytes {
   // A new amount in flight is adopted only if it was faster twice in a row: once may be noise.
   static constexpr int kWinsNeeded = 2;
 
-  uint64_t Tried() const { return std::clamp(grows_ ? usual_ * 2 : usual_ / 2, kMin, kMax); }
+  uint64_t TrialBytes() const { return std::clamp(grows_ ? usual_ * 2 : usual_ / 2, kMin, kMax); }
 
-  void Judge(bool has_won) {
+  void Evaluate(bool has_won) {
     wins_ = has_won ? wins_ + 1 : 0;
     if (!has_won) grows_ = !grows_;
     if (wins_ < kWinsNeeded) return;
-    usual_ = Tried();
+    usual_ = TrialBytes();
     wins_ = 0;
   }
 

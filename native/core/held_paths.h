@@ -17,16 +17,16 @@ class HeldPaths {
   void Hold(const Token& token, int stream) { paths_.push_back({token, stream, 0}); }
   // Forgets each failed queue pair for which `holds_back(stream)` is false: no chunk is waiting for
   // it any more, because its chunks were acknowledged after all or their transfers ended.
-  template <typename HoldsBack>
-  void KeepIf(HoldsBack holds_back) {
+  template <typename HasHeldChunks>
+  void KeepIf(HasHeldChunks holds_back) {
     const auto is_settled = [&](const Path& path) { return !holds_back(path.stream); };
     paths_.erase(std::remove_if(paths_.begin(), paths_.end(), is_settled), paths_.end());
   }
   // Returns the next failed RDMA queue pair about which the peer should be asked whether it has
   // destroyed its end, if such a query is due.
-  std::optional<Token> NextAsk(uint64_t now_us) {
+  std::optional<Token> NextQuery(uint64_t now_us) {
     for (Path& path : paths_) {
-      if (path.asked_us != 0 && now_us - path.asked_us < kAskEveryUs) continue;
+      if (path.asked_us != 0 && now_us - path.asked_us < kQueryIntervalUs) continue;
       path.asked_us = now_us;
       return path.token;
     }
@@ -34,7 +34,7 @@ class HeldPaths {
   }
   // Handles the peer's confirmation that it destroyed its end of a failed RDMA queue pair. Returns
   // the stream that used the queue pair, whose chunks may now be resent.
-  std::optional<int> Gone(const Token& token) {
+  std::optional<int> ConfirmDestroyed(const Token& token) {
     const auto path = std::find_if(paths_.begin(), paths_.end(),
                                    [&](const Path& each) { return each.token == token; });
     if (path == paths_.end()) return std::nullopt;
@@ -44,7 +44,7 @@ class HeldPaths {
   }
 
  private:
-  static constexpr uint64_t kAskEveryUs = 20000;
+  static constexpr uint64_t kQueryIntervalUs = 20000;
   struct Path {
     Token token;
     int stream;

@@ -76,7 +76,7 @@ uint32_t SendCore::StreamDown(int stream) {
   return count;
 }
 
-uint32_t SendCore::Settled(int stream) {
+uint32_t SendCore::ReleaseHeldChunks(int stream) {
   uint32_t count = 0;
   for (uint64_t seq = cumulative_ + 1; seq < next_; seq++) {
     Slot& slot = at(seq);
@@ -89,7 +89,7 @@ uint32_t SendCore::Settled(int stream) {
   return count;
 }
 
-bool SendCore::HoldsBack(int stream) const {
+bool SendCore::HasHeldChunks(int stream) const {
   for (uint64_t seq = cumulative_ + 1; seq < next_; seq++) {
     const Slot& slot = slots_[seq % kOutstandingMax];
     if (slot.state == State::kHeldBack && slot.stream == stream) return true;
@@ -106,7 +106,7 @@ bool SendCore::Release(uint64_t seq) {
   return true;
 }
 
-Offer ReceiveCore::Judge(uint64_t seq, uint64_t bytes) const {
+Offer ReceiveCore::Evaluate(uint64_t seq, uint64_t bytes) const {
   if (seq == 0) return Offer::kImpossible;
   if (seq <= cumulative_) return Offer::kDuplicate;
   if (seq > cumulative_ + kOutstandingMax) return Offer::kImpossible;
@@ -118,9 +118,9 @@ Offer ReceiveCore::Judge(uint64_t seq, uint64_t bytes) const {
 }
 
 Offer ReceiveCore::Offered(uint64_t seq, uint64_t bytes) {
-  const Offer offer = Judge(seq, bytes);
+  const Offer offer = Evaluate(seq, bytes);
   if (offer != Offer::kNew) return offer;
-  slots_[seq % kOutstandingMax] = Slot{bytes, State::kHeld};
+  slots_[seq % kOutstandingMax] = Slot{bytes, State::kClaimed};
   beyond_bytes_ += bytes;
   return Offer::kNew;
 }
@@ -150,15 +150,15 @@ bool ReceiveCore::AdmitBlock(uint64_t first, uint64_t seq) {
   return true;
 }
 
-void ReceiveCore::Landed(uint64_t seq) {
+void ReceiveCore::MarkWritten(uint64_t seq) {
   DWCP_CHECK(seq > cumulative_ && seq <= cumulative_ + kOutstandingMax && IsClaimed(seq),
              "a claimed chunk is written only once");
-  slots_[seq % kOutstandingMax].state = State::kLanded;
+  slots_[seq % kOutstandingMax].state = State::kWritten;
   highest_ = std::max(highest_, seq);
-  while (slots_[(cumulative_ + 1) % kOutstandingMax].state == State::kLanded) {
+  while (slots_[(cumulative_ + 1) % kOutstandingMax].state == State::kWritten) {
     cumulative_++;
     const uint64_t bytes = slots_[cumulative_ % kOutstandingMax].bytes;
-    landed_bytes_ += bytes;
+    written_bytes_ += bytes;
     beyond_bytes_ -= bytes;
     slots_[cumulative_ % kOutstandingMax] = Slot{};
   }
@@ -166,13 +166,13 @@ void ReceiveCore::Landed(uint64_t seq) {
 
 void ReceiveCore::Describe(AckState* ack) const {
   ack->cumulative = cumulative_;
-  ack->credit_bytes = landed_bytes_ + window_bytes_;
+  ack->credit_bytes = written_bytes_ + window_bytes_;
   const uint64_t beyond = highest_ > cumulative_ ? highest_ - cumulative_ : 0;
   ack->word_count = static_cast<uint32_t>((beyond + 63) / 64);
   for (uint32_t word = 0; word < ack->word_count; word++) ack->words[word] = 0;
   for (uint64_t i = 0; i < beyond; i++) {
     const Slot& slot = slots_[(cumulative_ + 1 + i) % kOutstandingMax];
-    if (slot.state == State::kLanded) ack->words[i / 64] |= uint64_t{1} << (i % 64);
+    if (slot.state == State::kWritten) ack->words[i / 64] |= uint64_t{1} << (i % 64);
   }
 }
 

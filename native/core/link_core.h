@@ -1,5 +1,5 @@
 // Flow control and reliability for one transfer: credit, acknowledgements, retransmission on
-// another stream ("re-injection"), and the order in which pages are written ("landed"). The classes
+// another stream ("re-injection"), and the order in which pages are written. The classes
 // are pure: no socket, thread or clock, and no allocation after construction. The engine and the
 // simulator run the same code.
 #pragma once
@@ -54,9 +54,10 @@ class SendCore {
   uint32_t StreamDown(int stream);
   // Call once a failed RDMA stream can no longer write to the peer's memory. Queues its zero-copy
   // chunks for retransmission, and returns their number.
-  uint32_t Settled(int stream);
-  // Whether this failed stream has zero-copy chunks that may not be resent until Settled is called.
-  bool HoldsBack(int stream) const;
+  uint32_t ReleaseHeldChunks(int stream);
+  // Whether this failed stream has zero-copy chunks that may not be resent until ReleaseHeldChunks
+  // is called.
+  bool HasHeldChunks(int stream) const;
   // Applies an acknowledgement, and calls `released` exactly once for each newly acknowledged
   // sequence. Returns false, a protocol error, if it covers a chunk that was never sent.
   template <typename OnRelease>
@@ -112,7 +113,7 @@ class ReceiveCore {
   // buffer more than the window.
   Offer Offered(uint64_t seq, uint64_t bytes);
   // What Offered would answer, without claiming the sequence.
-  Offer Judge(uint64_t seq, uint64_t bytes) const;
+  Offer Evaluate(uint64_t seq, uint64_t bytes) const;
   // MayAdmit for a chunk that is still arriving, and so has not claimed its sequence.
   bool IsNewer(uint64_t page, uint64_t seq) const;
   // Whether chunk `seq` has a newer version of the page than the one written so far. Unlike
@@ -125,7 +126,7 @@ class ReceiveCore {
   // memory for each page, so the unused RAM of a large VM costs none.
   bool AdmitBlock(uint64_t first, uint64_t seq);
   // Call once the chunk is written. It is then acknowledged, and its credit is returned.
-  void Landed(uint64_t seq);
+  void MarkWritten(uint64_t seq);
   // Whether chunk `seq` has already been received: it is written, or is being written.
   bool Holds(uint64_t seq) const {
     return seq <= cumulative_ || (seq <= cumulative_ + kOutstandingMax &&
@@ -135,17 +136,19 @@ class ReceiveCore {
   uint64_t cumulative() const { return cumulative_; }
 
  private:
-  enum class State : uint8_t { kAbsent, kHeld, kLanded };
+  enum class State : uint8_t { kAbsent, kClaimed, kWritten };
   struct Slot {
     uint64_t bytes = 0;
     State state = State::kAbsent;
   };
 
-  bool IsClaimed(uint64_t seq) const { return slots_[seq % kOutstandingMax].state == State::kHeld; }
+  bool IsClaimed(uint64_t seq) const {
+    return slots_[seq % kOutstandingMax].state == State::kClaimed;
+  }
 
   uint64_t window_bytes_;
   uint64_t cumulative_ = 0;
-  uint64_t landed_bytes_ = 0;
+  uint64_t written_bytes_ = 0;
   uint64_t beyond_bytes_ = 0;  // bytes of chunks beyond the cumulative acknowledgement
   uint64_t highest_ = 0;
   std::array<Slot, kOutstandingMax> slots_{};

@@ -6,11 +6,11 @@
 
 namespace dwcp {
 
-void PageBatches::Add(const PageSet& pages, uint64_t share_pages, uint64_t last_seq) {
+void PageBatches::Add(const PageSet& pages, uint64_t slice_pages, uint64_t last_seq) {
   DWCP_CHECK(pages.page_count() == page_count_, "a batch has the size of its sender's region");
   DWCP_CHECK(!full(), "the batch queue is not full");
   pending_pages_ += pages.Size();
-  batches_.emplace_back(pages, share_pages);
+  batches_.emplace_back(pages, slice_pages);
   FinishStaging(last_seq);
 }
 
@@ -22,88 +22,89 @@ void PageBatches::FinishStaging(uint64_t last_seq) {
 
 PageBatches::Batch* PageBatches::Next() {
   if (resend_ == nullptr && refused_ != nullptr) {
-    resend_ = std::make_unique<Batch>(*refused_, kUnspread);
+    resend_ = std::make_unique<Batch>(*refused_, kNoSliceLimit);
     refused_.reset();
   }
   if (resend_ != nullptr && !resend_->handed_out()) return resend_.get();
   // Do not start the next batch of pages while zero-copy RDMA writes of an earlier batch are in
   // flight. Both batches may contain the same page, and the older write could arrive last.
-  if (staged_ > 0 && direct_chunks_ > 0) return nullptr;
+  if (staged_ > 0 && zero_copy_chunks_ > 0) return nullptr;
   // A batch need not wait for the last chunks of earlier ones if it lies beyond their pages, as in
   // the first round. Otherwise all threads but one would idle at the end of every batch.
   uint64_t earlier_end = 0;
   for (size_t i = staged_; i < batches_.size() && batches_[i].first >= earlier_end; i++) {
     if (!batches_[i].handed_out()) return &batches_[i];
-    if (direct_chunks_ > 0) break;
+    if (zero_copy_chunks_ > 0) break;
     earlier_end = std::max(earlier_end, batches_[i].end);
   }
   return nullptr;
 }
 
-PageBatches::Share PageBatches::Take(uint64_t pages_max) {
+PageBatches::Slice PageBatches::Take(uint64_t pages_max) {
   Batch* batch = Next();
   DWCP_CHECK(batch != nullptr, "a slice is taken only when pages are queued");
   batch->building++;
   if (!batch->left.empty()) {
-    const Share share = batch->left.back();
+    const Slice slice = batch->left.back();
     batch->left.pop_back();
-    return share;
+    return slice;
   }
   const uint64_t first = batch->cursor;
-  const uint64_t count = std::min(pages_max, batch->share_pages);
+  const uint64_t count = std::min(pages_max, batch->slice_pages);
   for (uint64_t i = 0; i < count && batch->cursor < page_count_; i++) {
     batch->cursor = batch->pages.Next(batch->cursor + 1);
   }
   return {batch, first, batch->cursor, batch == resend_.get()};
 }
 
-void PageBatches::Built(const Share& share, uint64_t page, uint64_t named, uint64_t last_seq) {
-  Batch* batch = share.batch;
+void PageBatches::Built(const Slice& slice, uint64_t page, uint64_t refusable, uint64_t last_seq) {
+  Batch* batch = slice.batch;
   DWCP_CHECK(batch != nullptr && batch->building > 0, "a taken slice is built only once");
-  DWCP_CHECK(page >= share.first && page <= share.end, "a chunk ends within its slice");
+  DWCP_CHECK(page >= slice.first && page <= slice.end, "a chunk ends within its slice");
   batch->building--;
-  named_pages_ += named;
-  if (page < share.end) batch->left.push_back({batch, page, share.end, share.is_resend});
+  refusable_pages_ += refusable;
+  if (page < slice.end) batch->left.push_back({batch, page, slice.end, slice.is_resend});
   if (!batch->is_built()) return;
-  if (!share.is_resend) return FinishStaging(last_seq);
+  if (!slice.is_resend) return FinishStaging(last_seq);
   resend_seq_ = last_seq;
   resend_.reset();
 }
 
-void PageBatches::Released(uint64_t pages, uint64_t named) {
-  DWCP_CHECK(pages <= pending_pages_ && named <= named_pages_ - named_acked_,
+void PageBatches::Released(uint64_t pages, uint64_t refusable) {
+  DWCP_CHECK(pages <= pending_pages_ && refusable <= refusable_pages_ - refusable_acked_,
              "a built chunk is released once");
   pending_pages_ -= pages;
-  named_acked_ += named;
+  refusable_acked_ += refusable;
 }
 
-size_t PageBatches::TakeLanded(uint64_t cumulative) {
+size_t PageBatches::TakeCompletedBatches(uint64_t cumulative) {
   // No batch is complete until every page that the receiver could not use (a refused page) has been
   // resent and acknowledged.
-  if (refusals_heard_ < refusals_told_ || refused_ != nullptr) return 0;
+  if (refusals_received_ < refusals_reported_ || refused_ != nullptr) return 0;
   if (resend_ != nullptr || resend_seq_ > cumulative) return 0;
-  size_t landed = 0;
-  for (; staged_ > 0 && batches_.front().last_seq <= cumulative; landed++) {
+  size_t completed_batches = 0;
+  for (; staged_ > 0 && batches_.front().last_seq <= cumulative; completed_batches++) {
     DWCP_CHECK(batches_.front().is_built(),
                "a batch completes only when all its pages are in chunks");
     batches_.pop_front();
     staged_--;
   }
-  return landed;
+  return completed_batches;
 }
 
-bool PageBatches::MayName() const {
-  return named_pages_ - named_acked_ + refusals_told_ <= kNamedPagesMax + refusals_heard_;
+bool PageBatches::MaySendRefusable() const {
+  return refusable_pages_ - refusable_acked_ + refusals_reported_ <=
+         kRefusablePagesMax + refusals_received_;
 }
 
-void PageBatches::Told(uint16_t refusals) {
-  const auto newer = static_cast<uint16_t>(refusals - static_cast<uint16_t>(refusals_told_));
-  if (newer < 0x8000) refusals_told_ += newer;
+void PageBatches::SetReportedRefusals(uint16_t refusals) {
+  const auto newer = static_cast<uint16_t>(refusals - static_cast<uint16_t>(refusals_reported_));
+  if (newer < 0x8000) refusals_reported_ += newer;
 }
 
 bool PageBatches::Refuse(uint32_t page) {
-  if (page >= page_count_ || refusals_heard_ == named_pages_) return false;
-  refusals_heard_++;
+  if (page >= page_count_ || refusals_received_ == refusable_pages_) return false;
+  refusals_received_++;
   if (refused_ == nullptr) refused_ = std::make_unique<PageSet>(page_count_);
   if (!refused_->Has(page)) pending_pages_++;
   refused_->Add(page);
@@ -113,18 +114,18 @@ bool PageBatches::Refuse(uint32_t page) {
 // Whether the next pages may be sent by zero-copy RDMA. A page that the receiver asked for again is
 // sent from a copy, so that the guest cannot change it in flight. Zero-copy also waits for earlier
 // batches of pages to complete, because they may contain the same page.
-bool PageBatches::MayWriteDirectly() {
-  return !batches_.empty() && Next() == &batches_.front() && MayName();
+bool PageBatches::MayUseZeroCopy() {
+  return !batches_.empty() && Next() == &batches_.front() && MaySendRefusable();
 }
 
-void PageBatches::DirectBegins() {
-  DWCP_CHECK(MayWriteDirectly(), "zero-copy pages are not in flight in another chunk");
-  direct_chunks_++;
+void PageBatches::BeginZeroCopy() {
+  DWCP_CHECK(MayUseZeroCopy(), "zero-copy pages are not in flight in another chunk");
+  zero_copy_chunks_++;
 }
 
-void PageBatches::DirectEnded() {
-  DWCP_CHECK(direct_chunks_ > 0, "a zero-copy chunk ends only once");
-  direct_chunks_--;
+void PageBatches::EndZeroCopy() {
+  DWCP_CHECK(zero_copy_chunks_ > 0, "a zero-copy chunk ends only once");
+  zero_copy_chunks_--;
 }
 
 }  // namespace dwcp

@@ -16,46 +16,46 @@ constexpr size_t kRefusalsMax = 65536;
 // The most pages that a sender may have in flight in a form that the receiver can refuse, such as a
 // delta. It is a quarter of the refusal log's size, so that the log cannot fill, and so that the
 // 16-bit refusal counts in acknowledgements stay comparable despite wraparound.
-constexpr size_t kNamedPagesMax = kRefusalsMax / 4;
+constexpr size_t kRefusablePagesMax = kRefusalsMax / 4;
 
 class RefusalLog {
  public:
-  bool HasRoom(size_t pages) const { return pages_.size() + pages <= kRefusalsMax; }
+  bool HasCapacity(size_t pages) const { return pages_.size() + pages <= kRefusalsMax; }
   void Add(uint32_t page) { pages_.push_back(page); }
-  uint64_t total() const { return heard_ + pages_.size(); }
-  bool unheard() const { return !pages_.empty(); }
-  bool untold() const { return told_ < total(); }
+  uint64_t total() const { return confirmed_ + pages_.size(); }
+  bool has_unconfirmed() const { return !pages_.empty(); }
+  bool has_unsent() const { return sent_ < total(); }
   // Writes the next unsent refusals to `out` and returns their count. `first` gets the number of
   // the first one.
-  size_t Tell(uint64_t* first, uint32_t* out) {
-    const size_t from = static_cast<size_t>(told_ - heard_);
+  size_t TakeUnsent(uint64_t* first, uint32_t* out) {
+    const size_t from = static_cast<size_t>(sent_ - confirmed_);
     const size_t count = std::min(pages_.size() - from, size_t{kRefusedBytesMax} / sizeof *out);
-    *first = told_ + 1;
+    *first = sent_ + 1;
     for (size_t i = 0; i < count; i++) out[i] = pages_[from + i];
-    told_ += count;
+    sent_ += count;
     quiet_ticks_ = 0;
     return count;
   }
   // Drops the refusals up to `number`, which the sender has confirmed, and does not send them
   // again. Returns false if `number` is higher than any refusal so far.
-  bool Heard(uint64_t number) {
+  bool Confirm(uint64_t number) {
     if (number > total()) return false;
-    told_ = std::max(told_, number);
-    for (; heard_ < number; heard_++) pages_.pop_front();
+    sent_ = std::max(sent_, number);
+    for (; confirmed_ < number; confirmed_++) pages_.pop_front();
     return true;
   }
   // Refusals that the sender has not confirmed after kRepeatTicks are sent again.
   void Tick() {
-    if (pages_.empty() || untold() || ++quiet_ticks_ < kRepeatTicks) return;
-    told_ = heard_;
+    if (pages_.empty() || has_unsent() || ++quiet_ticks_ < kRepeatTicks) return;
+    sent_ = confirmed_;
     quiet_ticks_ = 0;
   }
 
  private:
   static constexpr uint32_t kRepeatTicks = 25;
 
-  uint64_t heard_ = 0;
-  uint64_t told_ = 0;
+  uint64_t confirmed_ = 0;
+  uint64_t sent_ = 0;
   uint32_t quiet_ticks_ = 0;
   std::deque<uint32_t> pages_;  // the refusals that the sender has not confirmed
 };

@@ -34,8 +34,8 @@ class StagingTarget {
     last_acked_bytes_ = acked_bytes;
     busy_.Measure(rate);
     // Keep a slowly decaying peak: acknowledgements are bursty, and a pause is not a slower path.
-    peak_rate_ = std::max(rate, peak_rate_ * kPeakKept);
-    rtt_us_ = std::max(static_cast<double>(rtt_us), rtt_us_ * kPeakKept);
+    peak_rate_ = std::max(rate, peak_rate_ * kPeakDecay);
+    rtt_us_ = std::max(static_cast<double>(rtt_us), rtt_us_ * kPeakDecay);
     // Keep twice the bandwidth-delay product in flight. If this limit is what holds the measured
     // rate down, the factor of two makes the limit double every round trip.
     path_bytes_ = static_cast<uint64_t>(2 * peak_rate_ * rtt_us_);
@@ -43,7 +43,7 @@ class StagingTarget {
 
  private:
   static constexpr uint64_t kBusyChunks = 4;
-  static constexpr double kPeakKept = 0.98;
+  static constexpr double kPeakDecay = 0.98;
 
   BusyBytes busy_;
   uint64_t chunk_bytes_;

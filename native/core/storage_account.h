@@ -17,16 +17,17 @@ class StorageAccount {
     if (!is_measured_) return false;
     // Both sums lack the chunk that is on its way. Storage can only hold the link back, so a higher
     // rate beside it is the link's own too.
-    const double rate = std::max((alone_.wire_bytes + chunk_bytes_) / alone_.us,
-                                 beside_.wire_bytes / std::max(beside_.us, alone_.us));
-    const double worth_us = (beside_.wire_bytes + chunk_bytes_ + saved_bytes_) / rate;
-    const double tolerated_us = kAdvanceUs + kTolerance * (alone_.us + beside_.us);
-    return rate < kFastRate && beside_.us - worth_us < tolerated_us;
+    const double rate =
+        std::max((without_storage_.wire_bytes + chunk_bytes_) / without_storage_.us,
+                 with_storage_.wire_bytes / std::max(with_storage_.us, without_storage_.us));
+    const double link_only_us = (with_storage_.wire_bytes + chunk_bytes_ + saved_bytes_) / rate;
+    const double tolerated_us = kAdvanceUs + kTolerance * (without_storage_.us + with_storage_.us);
+    return rate < kFastRate && with_storage_.us - link_only_us < tolerated_us;
   }
 
   void Acknowledged(uint64_t wire_bytes) {
     // The first chunk only starts the clock: the wait for it says nothing about the link's rate.
-    if (chunk_bytes_ > 0) unbooked_bytes_ += static_cast<double>(wire_bytes);
+    if (chunk_bytes_ > 0) unattributed_bytes_ += static_cast<double>(wire_bytes);
     chunk_bytes_ = std::max(chunk_bytes_, static_cast<double>(wire_bytes));
   }
   // Records bytes that references kept off the wire. A refusal takes them back.
@@ -34,12 +35,13 @@ class StorageAccount {
   // Records time in which the transfer had pages to send.
   void Elapsed(uint64_t us, bool used_storage) {
     if (chunk_bytes_ == 0) return;
-    Sum& sum = used_storage ? beside_ : alone_;
+    Sum& sum = used_storage ? with_storage_ : without_storage_;
     sum.us += static_cast<double>(us);
-    sum.wire_bytes += unbooked_bytes_;
-    unbooked_bytes_ = 0;
-    const bool has_few = alone_.wire_bytes < kChunksMin * chunk_bytes_;
-    is_measured_ |= alone_.wire_bytes > 0 && alone_.us >= (has_few ? kMeasureUsMax : kMeasureUs);
+    sum.wire_bytes += unattributed_bytes_;
+    unattributed_bytes_ = 0;
+    const bool has_few = without_storage_.wire_bytes < kChunksMin * chunk_bytes_;
+    is_measured_ |= without_storage_.wire_bytes > 0 &&
+                    without_storage_.us >= (has_few ? kMeasureUsMax : kMeasureUs);
   }
 
  private:
@@ -53,8 +55,8 @@ class StorageAccount {
   struct Sum {
     double us = 0, wire_bytes = 0;
   };
-  Sum alone_, beside_;  // the link without storage, and while storage is in use
-  double saved_bytes_ = 0, unbooked_bytes_ = 0;
+  Sum without_storage_, with_storage_;
+  double saved_bytes_ = 0, unattributed_bytes_ = 0;
   double chunk_bytes_ = 0;  // the largest so far
   bool is_measured_ = false;
 };

@@ -24,7 +24,7 @@ void Require(bool is_done) {
 
 // The copy stays in the nearest cache. The next page is fetched while the cipher runs, in halves,
 // because the processor can wait for only so many cache lines at once.
-void UpdateFromCopies(GcmCipher* cipher, const SealPart& part) {
+void UpdateFromCopies(GcmCipher* cipher, const CipherSpan& part) {
   constexpr size_t kLineBytes = 64, kHalfBytes = kPageBytes / 2;
   constexpr int kIntoSecondCache = 2;
   alignas(kLineBytes) uint8_t copy[kPageBytes];
@@ -40,7 +40,7 @@ void UpdateFromCopies(GcmCipher* cipher, const SealPart& part) {
   }
 }
 
-void UpdateFromPages(GcmCipher* cipher, const SealPart& part) {
+void UpdateFromPages(GcmCipher* cipher, const CipherSpan& part) {
   if (part.may_pages_change) return UpdateFromCopies(cipher, part);
   for (size_t i = 0; i < part.size / kPageBytes; i++)
     Require(cipher->Update(part.pages[i], part.data + i * kPageBytes, kPageBytes));
@@ -48,7 +48,7 @@ void UpdateFromPages(GcmCipher* cipher, const SealPart& part) {
 
 }  // namespace
 
-SealKey::~SealKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
+CipherKey::~CipherKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
 
 GcmContext::GcmContext() : GcmContext(GcmLibraries().front()) {}
 
@@ -56,14 +56,14 @@ GcmContext::GcmContext(const GcmLibrary& library) : cipher_(library.create()) {}
 
 GcmContext::~GcmContext() = default;
 
-void GcmContext::SetKey(const SealKey& key, bool for_sealing) {
-  Require(cipher_->SetKey(key, for_sealing));
+void GcmContext::SetKey(const CipherKey& key, bool for_encryption) {
+  Require(cipher_->SetKey(key, for_encryption));
 }
 
-void GcmContext::Run(const uint8_t* nonce, const SealPart& associated, const SealPart* parts,
+void GcmContext::Run(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
                      size_t count) {
   Require(cipher_->Begin(nonce, associated.data, associated.size));
-  for (const SealPart* part = parts; part < parts + count; part++) {
+  for (const CipherSpan* part = parts; part < parts + count; part++) {
     if (part->size == 0) continue;
     if (part->pages != nullptr) {
       UpdateFromPages(cipher_.get(), *part);
@@ -73,14 +73,14 @@ void GcmContext::Run(const uint8_t* nonce, const SealPart& associated, const Sea
   }
 }
 
-void GcmContext::Seal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts,
-                      size_t count, uint8_t* tag) {
+void GcmContext::Encrypt(const uint8_t* nonce, const CipherSpan& associated,
+                         const CipherSpan* parts, size_t count, uint8_t* tag) {
   Run(nonce, associated, parts, count);
   Require(cipher_->Tag(tag));
 }
 
-bool GcmContext::Open(const uint8_t* nonce, const SealPart& associated, const SealPart* parts,
-                      size_t count, const uint8_t* tag) {
+bool GcmContext::Decrypt(const uint8_t* nonce, const CipherSpan& associated,
+                         const CipherSpan* parts, size_t count, const uint8_t* tag) {
   Run(nonce, associated, parts, count);
   return cipher_->Check(tag);
 }

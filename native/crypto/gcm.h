@@ -9,19 +9,19 @@
 namespace dwcp {
 
 constexpr size_t kNonceBytes = 12;
-constexpr size_t kSealTagBytes = 16;
+constexpr size_t kAuthTagBytes = 16;
 
-struct SealKey {
-  SealKey() = default;
-  SealKey(const SealKey&) = default;
-  SealKey& operator=(const SealKey&) = default;
-  ~SealKey();  // zeroes the key material
+struct CipherKey {
+  CipherKey() = default;
+  CipherKey(const CipherKey&) = default;
+  CipherKey& operator=(const CipherKey&) = default;
+  ~CipherKey();  // zeroes the key material
 
   std::array<uint8_t, 32> bytes{};
   size_t size = 0;  // 16 or 32
 };
 
-struct SealPart {
+struct CipherSpan {
   uint8_t* data;
   size_t size;
   // If set, the input is read from here, and `data` only takes the output. The two must not
@@ -46,16 +46,17 @@ class GcmContext {
   GcmContext(const GcmContext&) = delete;
   GcmContext& operator=(const GcmContext&) = delete;
 
-  void SetKey(const SealKey& key, bool for_sealing);
+  void SetKey(const CipherKey& key, bool for_encryption);
   // Encrypts the parts as one continuous text.
-  void Seal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
-            uint8_t* tag);
+  void Encrypt(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
+               size_t count, uint8_t* tag);
   // Decrypts the parts. Returns false if authentication fails; the parts are then garbage.
-  bool Open(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
-            const uint8_t* tag);
+  bool Decrypt(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
+               size_t count, const uint8_t* tag);
 
  private:
-  void Run(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count);
+  void Run(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
+           size_t count);
 
   const std::unique_ptr<GcmCipher> cipher_;
 };

@@ -56,8 +56,8 @@ class GcryptCipher final : public GcmCipher {
  public:
   ~GcryptCipher() override { gcry.close(handle_); }
 
-  bool SetKey(const SealKey& key, bool for_sealing) override {
-    for_sealing_ = for_sealing;
+  bool SetKey(const CipherKey& key, bool for_encryption) override {
+    for_encryption_ = for_encryption;
     // A handle serves one key size.
     gcry.close(handle_);
     handle_ = nullptr;
@@ -71,18 +71,18 @@ class GcryptCipher final : public GcmCipher {
   }
 
   bool Update(const uint8_t* from, uint8_t* to, size_t bytes) override {
-    return (for_sealing_ ? gcry.encrypt : gcry.decrypt)(handle_, to, bytes, from, bytes) == 0;
+    return (for_encryption_ ? gcry.encrypt : gcry.decrypt)(handle_, to, bytes, from, bytes) == 0;
   }
 
-  bool Tag(uint8_t* tag) override { return gcry.gettag(handle_, tag, kSealTagBytes) == 0; }
+  bool Tag(uint8_t* tag) override { return gcry.gettag(handle_, tag, kAuthTagBytes) == 0; }
 
   bool Check(const uint8_t* tag) override {
-    return gcry.checktag(handle_, tag, kSealTagBytes) == 0;
+    return gcry.checktag(handle_, tag, kAuthTagBytes) == 0;
   }
 
  private:
   Handle handle_ = nullptr;
-  bool for_sealing_ = false;
+  bool for_encryption_ = false;
 };
 
 std::unique_ptr<GcmCipher> Create() { return std::make_unique<GcryptCipher>(); }

@@ -26,10 +26,10 @@ struct Trial {
 
 // Encrypts a fixed text, and raises the library's rate if this run was its fastest.
 Trial Try(GcmLibrary* library) {
-  SealKey key;
+  CipherKey key;
   key.size = 16;
   const uint8_t nonce[kNonceBytes] = {};
-  std::vector<uint8_t> text(kTrialBytes + kSealTagBytes);
+  std::vector<uint8_t> text(kTrialBytes + kAuthTagBytes);
   const std::unique_ptr<GcmCipher> cipher = library->create();
   if (!cipher->SetKey(key, true)) return {};
   const auto start = std::chrono::steady_clock::now();
@@ -49,8 +49,8 @@ bool IsOpenSslRequired() {
 #if OPENSSL_VERSION_MAJOR >= 3
   if (EVP_default_properties_is_fips_enabled(nullptr) == 1) return true;
 #endif
-  const char* wish = std::getenv("DWCP_AES_GCM");
-  return wish != nullptr && std::strcmp(wish, "openssl") == 0;
+  const char* requested_library = std::getenv("DWCP_AES_GCM");
+  return requested_library != nullptr && std::strcmp(requested_library, "openssl") == 0;
 }
 
 std::vector<GcmLibrary> Rank() {

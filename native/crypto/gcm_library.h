@@ -15,7 +15,7 @@ namespace dwcp {
 class GcmCipher {
  public:
   virtual ~GcmCipher() = default;  // wipes the key schedule
-  virtual bool SetKey(const SealKey& key, bool for_sealing) = 0;
+  virtual bool SetKey(const CipherKey& key, bool for_encryption) = 0;
   virtual bool Begin(const uint8_t* nonce, const uint8_t* associated, size_t bytes) = 0;
   // `from` and `to` are equal, or do not overlap.
   virtual bool Update(const uint8_t* from, uint8_t* to, size_t bytes) = 0;

@@ -19,10 +19,10 @@ class OpenSslCipher final : public GcmCipher {
  public:
   ~OpenSslCipher() override { EVP_CIPHER_CTX_free(context_); }
 
-  bool SetKey(const SealKey& key, bool for_sealing) override {
+  bool SetKey(const CipherKey& key, bool for_encryption) override {
     const EVP_CIPHER* cipher = key.size == 32 ? EVP_aes_256_gcm() : EVP_aes_128_gcm();
     return context_ != nullptr && EVP_CipherInit_ex(context_, cipher, nullptr, key.bytes.data(),
-                                                    nullptr, for_sealing ? 1 : 0) == 1;
+                                                    nullptr, for_encryption ? 1 : 0) == 1;
   }
 
   bool Begin(const uint8_t* nonce, const uint8_t* associated, size_t bytes) override {
@@ -37,19 +37,19 @@ class OpenSslCipher final : public GcmCipher {
   }
 
   bool Tag(uint8_t* tag) override {
-    return Finish() && EVP_CIPHER_CTX_ctrl(context_, EVP_CTRL_GCM_GET_TAG, kSealTagBytes, tag) == 1;
+    return Finish() && EVP_CIPHER_CTX_ctrl(context_, EVP_CTRL_GCM_GET_TAG, kAuthTagBytes, tag) == 1;
   }
 
   bool Check(const uint8_t* tag) override {
-    uint8_t wanted[kSealTagBytes];
+    uint8_t wanted[kAuthTagBytes];
     std::memcpy(wanted, tag, sizeof wanted);
-    return EVP_CIPHER_CTX_ctrl(context_, EVP_CTRL_GCM_SET_TAG, kSealTagBytes, wanted) == 1 &&
+    return EVP_CIPHER_CTX_ctrl(context_, EVP_CTRL_GCM_SET_TAG, kAuthTagBytes, wanted) == 1 &&
            Finish();
   }
 
  private:
   bool Finish() {
-    uint8_t none[kSealTagBytes];
+    uint8_t none[kAuthTagBytes];
     int written = 0;
     return EVP_CipherFinal_ex(context_, none, &written) == 1;
   }

@@ -12,8 +12,8 @@ KeyChain::KeyChain(const uint8_t* secret, size_t key_bytes) : key_bytes_(key_byt
 
 KeyChain::~KeyChain() { OPENSSL_cleanse(secret_.data(), secret_.size()); }
 
-SealKey KeyChain::Next() {
-  SealKey key;
+CipherKey KeyChain::Next() {
+  CipherKey key;
   key.size = key_bytes_;
   HmacSha256(secret_.data(), secret_.size(), "dwcp key", key.bytes.data());
   std::array<uint8_t, kLinkSecretBytes> next;

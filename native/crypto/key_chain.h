@@ -16,7 +16,7 @@ class KeyChain {
   KeyChain& operator=(const KeyChain&) = delete;
 
   // Returns the next generation's key, starting with generation 0.
-  SealKey Next();
+  CipherKey Next();
 
  private:
   std::array<uint8_t, kLinkSecretBytes> secret_;

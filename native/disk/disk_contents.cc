@@ -58,7 +58,7 @@ DiskContents::Slot DiskContents::Load(uint64_t at) const {
   return slot;
 }
 
-void DiskContents::Note(uint64_t page, PageCrc crc) {
+void DiskContents::Record(uint64_t page, PageCrc crc) {
   const uint64_t at = Find(crc);
   Slot slot{TagOf(crc), static_cast<uint32_t>(page)};
   if (at < slots_.size()) __atomic_store(&slots_[at], &slot, __ATOMIC_RELAXED);

@@ -23,10 +23,10 @@ class DiskContents {
  public:
   // Creates the source's side, which indexes the disk's pages.
   DiskContents(const DiskSecret& secret, uint64_t page_count);
-  // Note adds a disk page to the index, unless the index is full. Name looks up a memory page in
-  // the index and makes a reference to the disk page. Any threads may call both. Two Notes that
-  // race for one entry lose a page, which is then sent whole.
-  void Note(uint64_t page, PageCrc crc);
+  // Record adds a disk page to the index, unless the index is full. Name looks up a memory page in
+  // the index and makes a reference to the disk page. Any threads may call both. Two Record calls
+  // that race for one entry lose a page, which is then sent whole.
+  void Record(uint64_t page, PageCrc crc);
   bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const;
 
   // Whether `name` refers to this disk, to which page, and whether `bytes` are what it means.

@@ -34,19 +34,19 @@ uint64_t DiskReader::Next(PageSet* pages, uint64_t bytes_max) {
   while (seen * kPageBytes < bytes_max && next_page_ < page_count) {
     const Extent extent = client_.ExtentAt(next_page_ * kPageBytes);
     const uint64_t past = extent.end();
-    const bool has_news =
+    const bool must_read =
         pass_.bitmap.empty() ? !(extent.flags & kReadsAsZero) : (extent.flags & kDirty) != 0;
     const uint64_t whole_end = past == client_.size_bytes() ? page_count : past / kPageBytes;
     // If an extent ends inside a page, read that page: the next extent may have data in it.
-    if (has_news || whole_end == next_page_) {
+    if (must_read || whole_end == next_page_) {
       seen += ReadPages(std::min(PagesOf(past), next_page_ + kReadPagesMax), pages);
     } else {
       seen += SkipPages(whole_end, pages);
     }
   }
-  if (pass_.survey != nullptr) {
+  if (pass_.page_hashes != nullptr) {
     const uint64_t bytes = (next_page_ / kHashesPerPage - first_hashes) * kPageBytes;
-    (void)madvise(pass_.survey->hashes->page(first_hashes), bytes, MADV_DONTNEED);
+    (void)madvise(pass_.page_hashes->hashes->page(first_hashes), bytes, MADV_DONTNEED);
   }
   return seen * kPageBytes;
 }
@@ -60,8 +60,8 @@ uint64_t DiskReader::ReadPages(uint64_t end, PageSet* pages) {
   for (uint64_t page = first; page < end; page++) {
     const uint8_t* read = buffer_->page(page - first);
     const bool is_zero = IsZeroPage(read);
-    if (!is_zero && pass_.contents != nullptr) pass_.contents->Note(page, CrcOfPage(read));
-    if (!IsLacking(page, is_zero ? nullptr : read)) continue;
+    if (!is_zero && pass_.contents != nullptr) pass_.contents->Record(page, CrcOfPage(read));
+    if (!IsNeeded(page, is_zero ? nullptr : read)) continue;
     std::memcpy(pass_.region->page(page), read, kPageBytes);
     pages->Add(page);
   }
@@ -72,12 +72,14 @@ uint64_t DiskReader::SkipPages(uint64_t end, PageSet* pages) {
   // These pages are zeros at the source, but the destination's existing image may have old data
   // there. Such pages are sent as zero pages.
   const uint64_t old_data =
-      pass_.survey ? pass_.survey->filled.Next(next_page_ / kHashesPerPage) * kHashesPerPage : end;
+      pass_.page_hashes
+          ? pass_.page_hashes->filled.Next(next_page_ / kHashesPerPage) * kHashesPerPage
+          : end;
   const uint64_t first = std::max(next_page_, old_data);
   next_page_ = end = std::min(end, old_data + kHashesPerPage);
   uint64_t count = 0;
   for (uint64_t page = first; page < end; page++) {
-    if (!IsLacking(page, nullptr)) continue;
+    if (!IsNeeded(page, nullptr)) continue;
     pass_.region->Clear(page, 1);
     pages->Add(page);
     count++;
@@ -85,12 +87,12 @@ uint64_t DiskReader::SkipPages(uint64_t end, PageSet* pages) {
   return count;
 }
 
-bool DiskReader::IsLacking(uint64_t page, const uint8_t* bytes) const {
+bool DiskReader::IsNeeded(uint64_t page, const uint8_t* bytes) const {
   if (!pass_.bitmap.empty()) return true;
-  if (pass_.survey == nullptr) return bytes != nullptr;
+  if (pass_.page_hashes == nullptr) return bytes != nullptr;
   uint8_t hash[kPageHashBytes] = {};
-  if (bytes != nullptr) pass_.survey->hasher.Hash(bytes, hash);
-  return std::memcmp(hash, pass_.survey->HashOf(page), sizeof hash) != 0;
+  if (bytes != nullptr) pass_.page_hashes->hasher.Hash(bytes, hash);
+  return std::memcmp(hash, pass_.page_hashes->HashOf(page), sizeof hash) != 0;
 }
 
 }  // namespace dwcp::disk

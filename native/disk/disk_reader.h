@@ -20,7 +20,7 @@ struct Pass {
   // hashes of the destination's image): the pages that differ. With neither: all non-zero pages.
   // The pass frees the hashes behind it.
   std::string bitmap;
-  std::shared_ptr<Survey> survey;
+  std::shared_ptr<PageHashes> page_hashes;
   std::shared_ptr<DiskContents> contents;  // indexes each page that is read; may be null
 };
 
@@ -38,7 +38,7 @@ class DiskReader {
   uint64_t ReadPages(uint64_t end, PageSet* pages);
   uint64_t SkipPages(uint64_t end, PageSet* pages);
   // Whether the destination needs this page. A null `bytes` means a zero page.
-  bool IsLacking(uint64_t page, const uint8_t* bytes) const;
+  bool IsNeeded(uint64_t page, const uint8_t* bytes) const;
 
   const Pass pass_;
   NbdClient client_;

@@ -15,31 +15,31 @@ std::shared_ptr<LinkContents> LinkContents::Of(ContentExchange* exchange) {
 
 void LinkContents::ShareCache(ContentExchange* exchange, std::shared_ptr<ContentStore> store) {
   const auto contents = Of(exchange);
-  Parts parts = *contents->parts();
-  if (parts.cache == store) return;
-  parts.cache = store;
-  contents->set_parts(parts);
+  Providers providers = *contents->providers();
+  if (providers.cache == store) return;
+  providers.cache = store;
+  contents->set_providers(providers);
   exchange->Share(std::move(store));
   exchange->Set(exchange->filter(), contents);
 }
 
 void LinkContents::ShareDisk(ContentExchange* exchange, std::weak_ptr<const DiskContents> disk) {
   const auto contents = Of(exchange);
-  Parts parts = *contents->parts();
-  auto& disks = parts.disks;
+  Providers providers = *contents->providers();
+  auto& disks = providers.disks;
   const auto is_gone = [](const auto& each) { return each.expired(); };
   disks.erase(std::remove_if(disks.begin(), disks.end(), is_gone), disks.end());
   disks.push_back(std::move(disk));
   // This object tells the sender which pages the peer already has. It is displaced from that role
   // whenever the peer sends a filter of the pages in its cache. If that has happened, keep the
   // peer's filter as one of this object's sources, and then reinstall this object.
-  if (exchange->filter() != contents) parts.peer_cache = exchange->filter();
-  contents->set_parts(parts);
+  if (exchange->filter() != contents) providers.peer_cache = exchange->filter();
+  contents->set_providers(providers);
   exchange->Set(contents, contents);
 }
 
 bool LinkContents::Read(const ContentHash& hash, uint8_t* out) {
-  const auto now = parts();
+  const auto now = providers();
   for (const auto& each : now->disks) {
     if (const auto disk = each.lock(); disk && disk->Read(hash, out)) return true;
   }
@@ -47,7 +47,7 @@ bool LinkContents::Read(const ContentHash& hash, uint8_t* out) {
 }
 
 bool LinkContents::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
-  const auto now = parts();
+  const auto now = providers();
   for (const auto& each : now->disks) {
     if (const auto disk = each.lock(); disk && disk->Name(bytes, crc, hash)) return true;
   }
@@ -55,7 +55,7 @@ bool LinkContents::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
 }
 
 void LinkContents::Refused() {
-  if (const auto filter = parts()->peer_cache) filter->Refused();
+  if (const auto filter = providers()->peer_cache) filter->Refused();
 }
 
 }  // namespace dwcp::disk

@@ -26,20 +26,20 @@ class LinkContents final : public ContentSource,
   void Refused() override;
 
  private:
-  struct Parts {
+  struct Providers {
     std::vector<std::weak_ptr<const DiskContents>> disks;
     std::shared_ptr<ContentSource> cache;
     std::shared_ptr<ContentFilter> peer_cache;
   };
   static std::shared_ptr<LinkContents> Of(ContentExchange* exchange);
-  std::shared_ptr<const Parts> parts() const { return std::atomic_load(&parts_); }
-  void set_parts(const Parts& parts) {
-    std::atomic_store(&parts_, std::make_shared<const Parts>(parts));
+  std::shared_ptr<const Providers> providers() const { return std::atomic_load(&providers_); }
+  void set_providers(const Providers& providers) {
+    std::atomic_store(&providers_, std::make_shared<const Providers>(providers));
   }
 
   // Replaced atomically as a whole, because encoding and receiving threads read it without the
   // engine's lock.
-  std::shared_ptr<const Parts> parts_ = std::make_shared<const Parts>();
+  std::shared_ptr<const Providers> providers_ = std::make_shared<const Providers>();
 };
 
 }  // namespace dwcp::disk

@@ -87,9 +87,9 @@ NbdClient::NbdClient(const std::string& socket_path, const std::string& export_n
   std::memcpy(address.sun_path, socket_path.data(), socket_path.size());
   fd_ = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
   if (fd_ < 0) Throw(errno, "socket");
-  const timeval patience{kSilentSeconds, 0};
-  setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+  const timeval timeout{kSilentSeconds, 0};
+  setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+  setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
   try {
     if (connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) {
       Throw(errno, "connect to " + socket_path);

@@ -19,9 +19,9 @@ struct alignas(kPageBytes) Page {
   uint8_t bytes[kPageBytes] = {};
 };
 
-class Landing final : public PageFile {
+class DecodedChunk final : public PageFile {
  public:
-  explicit Landing(std::shared_ptr<OpenImage> image) : image_(std::move(image)) {}
+  explicit DecodedChunk(std::shared_ptr<OpenImage> image) : image_(std::move(image)) {}
   int Read(uint64_t page, uint8_t* to) override { return image_->Read(page, to); }
   int Write(uint64_t first, uint64_t count, const uint8_t* bytes) override {
     return image_->Write(first, count, bytes);
@@ -43,7 +43,7 @@ OpenImage::OpenImage(std::unique_ptr<Image> image, PageDigester digester)
 
 std::shared_ptr<Region> OpenImage::RegionOf(std::shared_ptr<OpenImage> image) {
   const uint64_t size_bytes = image->page_count() * kPageBytes;
-  return Region::Of(std::make_shared<Landing>(std::move(image)), size_bytes);
+  return Region::Of(std::make_shared<DecodedChunk>(std::move(image)), size_bytes);
 }
 
 template <typename Work>
@@ -88,7 +88,7 @@ void OpenImage::Record(uint64_t first, uint64_t count, const uint8_t* bytes) {
   recorded_.AddRange(first, count);
 }
 
-int OpenImage::Scan(uint64_t* next, uint64_t end, Survey* survey) {
+int OpenImage::Scan(uint64_t* next, uint64_t end, PageHashes* page_hashes) {
   std::vector<Page> pages(kHashesPerPage);
   return Use([&] {
     for (uint64_t read = 0; *next < end && read < kScannedPagesMax;) {
@@ -102,9 +102,9 @@ int OpenImage::Scan(uint64_t* next, uint64_t end, Survey* survey) {
           const uint8_t* bytes = pages[i].bytes;
           if (IsZeroPage(bytes)) continue;
           Record(first, 1, bytes);
-          if (survey == nullptr) continue;
-          survey->hasher.Hash(bytes, survey->HashOf(first));
-          survey->filled.Add(first / kHashesPerPage);
+          if (page_hashes == nullptr) continue;
+          page_hashes->hasher.Hash(bytes, page_hashes->HashOf(first));
+          page_hashes->filled.Add(first / kHashesPerPage);
         }
         read += count;
         if (first < *next) first = image_->SkipZeros(first, *next);
@@ -121,7 +121,7 @@ DigestRuns OpenImage::Digests(uint64_t first, uint64_t end) {
   DigestRuns runs;
   for (uint64_t left = kDigestedPagesMax; first < end && left > 0;) {
     uint64_t past = std::min(end, recorded_.Next(first));
-    const PageDigest digest = past > first ? digester_.of_zeros() : digests_[first];
+    const PageDigest digest = past > first ? digester_.zero_page_digest() : digests_[first];
     if (past == first) {
       for (; past < end && left > 0 && recorded_.Has(past) && digests_[past] == digest; past++)
         left--;

@@ -20,7 +20,7 @@ namespace dwcp::disk {
 // zeros, so that the survey of a sparse disk is sparse.
 constexpr uint64_t kHashesPerPage = kPageBytes / kPageHashBytes;
 
-struct Survey {
+struct PageHashes {
   PageHasher hasher;
   std::shared_ptr<Region> hashes;
   PageSet filled;  // the pages of `hashes` that are not zeros
@@ -39,8 +39,8 @@ class OpenImage {
   int Write(uint64_t first, uint64_t count, const uint8_t* bytes);
   // Reads the pages from `*next` on and records their digests. No page may be written meanwhile.
   // Holes are not read. After about 32 MiB of data it stops at a multiple of kHashesPerPage, and
-  // leaves that in `*next`. If `survey` is given, it gains a keyed hash of each page.
-  int Scan(uint64_t* next, uint64_t end, Survey* survey);
+  // leaves that in `*next`. If `page_hashes` is given, it gains a keyed hash of each page.
+  int Scan(uint64_t* next, uint64_t end, PageHashes* page_hashes);
   int Flush();
   // Waits for calls in progress, then closes the image.
   int Close(bool flushes);

@@ -128,7 +128,7 @@ void SharedIndex::Read(Unread* unread, DiskContents* table) {
     unread->image->Read(first, count, buffer.get());
     for (uint64_t i = 0; i < count; i++) {
       const uint8_t* bytes = &buffer[i * kPageBytes];
-      if (!IsZeroPage(bytes)) table->Note(first + i, CrcOfPage(bytes));
+      if (!IsZeroPage(bytes)) table->Record(first + i, CrcOfPage(bytes));
     }
     read_bytes_ += count * kPageBytes;
   }

@@ -53,38 +53,38 @@ class ContentExchange {
   bool OnPiece(const FrameHeader& header, const uint8_t* body, uint64_t now_us);
   // Whether the transfer should delay its first page because the peer's list of cached pages is
   // still arriving. If no piece comes for a while, the wait ends and the partial list is used.
-  bool Awaits(const TransferName& name, uint64_t since_us, uint64_t now_us);
+  bool IsAwaitingSummary(const TransferName& name, uint64_t since_us, uint64_t now_us);
   // How many bytes the peer's list of cached pages took on the wire for this transfer.
-  uint64_t HeardBytes(const TransferName& name);
+  uint64_t ReceivedSummaryBytes(const TransferName& name);
 
  private:
-  struct Telling {
+  struct OutgoingSummary {
     TransferName name;
     std::shared_ptr<const ContentSummary> summary;
     uint32_t next;
   };
-  struct Hearing {
+  struct IncomingSummary {
     TransferName name{0, 0};
-    std::vector<bool> got;  // by piece
+    std::vector<bool> has_piece;
     uint32_t missing = 0;
     uint64_t last_us = 0;
     uint64_t wire_bytes = 0;
     std::vector<uint32_t> fingerprints;
   };
   // Returns what has arrived of the peer's list of cached pages for this transfer. Null if nothing
-  // has arrived, or if the entry was evicted to make room for newer transfers.
-  Hearing* HearingOf(const TransferName& name);
-  void Settle(Hearing* hearing);
+  // has arrived, or if the entry was evicted to make space for newer transfers.
+  IncomingSummary* IncomingSummaryOf(const TransferName& name);
+  void FinishSummary(IncomingSummary* incoming);
 
   std::shared_ptr<ContentStore> store_;
   std::shared_ptr<ContentSource> source_;  // where received references are looked up
   std::shared_ptr<ContentFilter> filter_;
   std::deque<Storage> storage_;  // newest first
-  std::deque<Telling> telling_;
-  std::shared_ptr<const ContentSummary> told_;  // keeps NextPiece's last result alive
+  std::deque<OutgoingSummary> outgoing_summaries_;
+  std::shared_ptr<const ContentSummary> last_sent_summary_;  // keeps NextPiece's last result alive
   // The peer's lists of the pages that it has cached, one per transfer. Several can be incomplete
   // at once, because their pieces arrive over any stream and in any order.
-  std::deque<Hearing> heard_;
+  std::deque<IncomingSummary> incoming_summaries_;
 };
 
 }  // namespace dwcp

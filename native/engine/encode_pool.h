@@ -1,5 +1,5 @@
 // Threads that build CPU-intensive (compressed) chunks ahead of time, before a stream is ready to
-// send them. They serve any sender that has work and room in its flow control window. Each sender
+// send them. They serve any sender that has work and space in its flow control window. Each sender
 // limits how many of its chunks are built ahead.
 #pragma once
 #include <atomic>

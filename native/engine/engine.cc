@@ -66,12 +66,12 @@ class Listener final : public Pollable {
       if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
         engine_->Refused("ERR_DWCP_LIMIT",
                          "cannot accept a bulk stream: out of file descriptors or memory", errno);
-        Rest(true);
+        SetPaused(true);
       }
       return;
     }
   }
-  void Rest(bool resting) { Want(EPOLLIN, !resting); }
+  void SetPaused(bool is_paused) { Want(EPOLLIN, !is_paused); }
 };
 
 }  // namespace
@@ -124,12 +124,12 @@ void Engine::Stop() {
 
 // The streams of one peer get different threads as far as possible, because they are busy together.
 IoLoop* Engine::LoopFor(const std::string& remote) {
-  std::unordered_map<const IoLoop*, uint32_t> of_peer;
+  std::unordered_map<const IoLoop*, uint32_t> peer_streams_by_loop;
   for (const auto& [id, stream] : streams_) {
-    if (HostOf(stream->remote()) == HostOf(remote)) of_peer[stream->loop()]++;
+    if (HostOf(stream->remote()) == HostOf(remote)) peer_streams_by_loop[stream->loop()]++;
   }
-  const auto load = [&of_peer](const auto& loop) {
-    return std::pair(of_peer[loop.get()], loop->stream_count);
+  const auto load = [&peer_streams_by_loop](const auto& loop) {
+    return std::pair(peer_streams_by_loop[loop.get()], loop->stream_count);
   };
   const auto& least =
       *std::min_element(loops_.begin(), loops_.begin() + static_cast<ptrdiff_t>(loop_count_),
@@ -165,32 +165,39 @@ void Engine::Tick(IoLoop* loop, uint64_t now_us) {
       // Acknowledgements and credit are repeated on every stream, so losing one stream loses
       // neither.
       if (stream.OwesAck()) stream.AcksDue();
-      stream.Rest();
+      stream.ReleaseIdlePipe();
     } else if (now_us > stream.deadline_us()) {
       late.push_back(&stream);
     }
   }
-  for (Stream* stream : late) stream->Late();
+  for (Stream* stream : late) stream->OnSetupTimeout();
   if (loop != first_loop()) return;
   for (auto& entry : links_) entry.second->Tick(now_us);
-  for (auto& listener : listeners_) static_cast<Listener*>(listener.get())->Rest(false);
-  TellRefusals(now_us);
+  for (auto& listener : listeners_) static_cast<Listener*>(listener.get())->SetPaused(false);
+  ReportRefusals(now_us);
 }
 
 void Engine::Refused(const std::string& code, const std::string& message, int error_number) {
   Refusals& refusals = refusals_[code];
-  refusals.untold++;
+  refusals.unreported_count++;
   refusals.message = message;
   refusals.error_number = error_number;
-  TellRefusals(NowUs());
+  ReportRefusals(NowUs());
 }
 
-void Engine::TellRefusals(uint64_t now_us) {
+void Engine::ReportRefusals(uint64_t now_us) {
   for (auto& [code, refusals] : refusals_) {
-    if (refusals.untold == 0 || now_us - refusals.told_us < kRefusalsGatheredUs) continue;
-    Emit(Event{"refused", refusals.untold, code, refusals.message, refusals.error_number, {}, {}});
-    refusals.told_us = now_us;
-    refusals.untold = 0;
+    if (refusals.unreported_count == 0 || now_us - refusals.reported_us < kRefusalReportIntervalUs)
+      continue;
+    Emit(Event{"refused",
+               refusals.unreported_count,
+               code,
+               refusals.message,
+               refusals.error_number,
+               {},
+               {}});
+    refusals.reported_us = now_us;
+    refusals.unreported_count = 0;
   }
 }
 
@@ -286,7 +293,7 @@ void Engine::Retire(int stream_id) {
   if (it == streams_.end()) return;
   IoLoop* loop = it->second->loop();
   loop->stream_count--;
-  loop->Bury(std::move(it->second));
+  loop->DeleteLater(std::move(it->second));
   streams_.erase(it);
 }
 
@@ -309,9 +316,10 @@ void Engine::AwaitEncoders(const std::vector<Sender*>& senders) {
   for (Sender* sender : senders) sender->Retire();
   std::unique_lock<EngineLock> lock(mutex_, std::adopt_lock);
   waiting_++;
-  all_inside_.wait(lock, [this, &senders] {
-    return outside_ == 0 && std::none_of(senders.begin(), senders.end(),
-                                         [](const Sender* sender) { return sender->encoding(); });
+  unlocked_work_done_.wait(lock, [this, &senders] {
+    return unlocked_threads_ == 0 &&
+           std::none_of(senders.begin(), senders.end(),
+                        [](const Sender* sender) { return sender->encoding(); });
   });
   waiting_--;
   lock.release();

@@ -1,7 +1,7 @@
 // The native engine for bulk data: I/O threads drive the sockets with epoll. One lock
-// protects all state. An I/O thread releases it (Outside) only to copy, hash, send, receive or
-// write data. A call from JavaScript (Guard) waits until no I/O thread is Outside, so it may safely
-// close anything.
+// protects all state. An I/O thread releases it (Engine::Unlocked) only to copy, hash, send,
+// receive or write data. A call from JavaScript (Guard) waits until no I/O thread is in an Unlocked
+// scope, so it may safely close anything.
 #pragma once
 #include <atomic>
 #include <condition_variable>
@@ -27,7 +27,7 @@ constexpr size_t kUnjoinedMax = 1024;
 constexpr uint64_t kJoinTimeoutUs = 5000000;
 // Errors on unauthenticated connections are rate-limited: each error code is reported at most once
 // in this interval.
-constexpr uint64_t kRefusalsGatheredUs = 1000000;
+constexpr uint64_t kRefusalReportIntervalUs = 1000000;
 // New streams are refused while this many events are waiting for JavaScript.
 constexpr size_t kEventsMax = 8192;
 
@@ -52,12 +52,12 @@ class Engine {
   ~Engine();
 
   // Locks the engine for a read-only call from JavaScript. Does not wake the I/O threads.
-  class Look {
+  class ReadGuard {
    public:
-    explicit Look(Engine* engine) : engine_(engine), lock_(engine->mutex_, std::defer_lock) {
+    explicit ReadGuard(Engine* engine) : engine_(engine), lock_(engine->mutex_, std::defer_lock) {
       engine_->waiting_++;
       lock_.lock();
-      engine_->all_inside_.wait(lock_, [this] { return engine_->outside_ == 0; });
+      engine_->unlocked_work_done_.wait(lock_, [this] { return engine_->unlocked_threads_ == 0; });
       engine_->waiting_--;
     }
 
@@ -68,9 +68,9 @@ class Engine {
 
   // Locks the engine for a call that changes it, and afterwards wakes the I/O threads to recompute
   // their deadlines.
-  class Guard : Look {
+  class Guard : ReadGuard {
    public:
-    explicit Guard(Engine* engine) : Look(engine) {}
+    explicit Guard(Engine* engine) : ReadGuard(engine) {}
     ~Guard() {
       lock_.unlock();
       engine_->Wake();
@@ -94,24 +94,25 @@ class Engine {
 
   // Releases the lock within a Turn, for work on data. No object that this thread uses can be
   // closed meanwhile, but other I/O threads may change the engine's state.
-  class Outside {
+  class Unlocked {
    public:
-    explicit Outside(Engine* engine) : engine_(engine) {
-      engine_->outside_++;
+    explicit Unlocked(Engine* engine) : engine_(engine) {
+      engine_->unlocked_threads_++;
       engine_->mutex_.unlock();
     }
-    ~Outside() {
+    ~Unlocked() {
       engine_->mutex_.lock();
-      if (--engine_->outside_ == 0 && engine_->waiting_ > 0) engine_->all_inside_.notify_all();
+      if (--engine_->unlocked_threads_ == 0 && engine_->waiting_ > 0)
+        engine_->unlocked_work_done_.notify_all();
     }
-    Outside(const Outside&) = delete;
-    Outside& operator=(const Outside&) = delete;
+    Unlocked(const Unlocked&) = delete;
+    Unlocked& operator=(const Unlocked&) = delete;
 
    private:
     Engine* engine_;
   };
 
-  // Releases the lock while an encode worker builds a chunk. Unlike Outside, it does not block a
+  // Releases the lock while an encode worker builds a chunk. Unlike Unlocked, it does not block a
   // Guard. Only a caller that frees the sender waits for it, in AwaitEncoders.
   class Detached {
    public:
@@ -121,7 +122,8 @@ class Engine {
     }
     ~Detached() {
       engine_->mutex_.lock();
-      if (--sender_->encoding_ == 0 && engine_->waiting_ > 0) engine_->all_inside_.notify_all();
+      if (--sender_->encoding_ == 0 && engine_->waiting_ > 0)
+        engine_->unlocked_work_done_.notify_all();
     }
     Detached(const Detached&) = delete;
     Detached& operator=(const Detached&) = delete;
@@ -183,7 +185,7 @@ class Engine {
   }
 
  private:
-  void TellRefusals(uint64_t now_us);
+  void ReportRefusals(uint64_t now_us);
   void StartLoop();
   IoLoop* LoopFor(const std::string& remote);
   void Wake();
@@ -196,8 +198,8 @@ class Engine {
   std::atomic<int> waiting_{0};
   std::atomic<bool> stopping_{false};
   std::atomic<bool> stopped_{false};  // the threads are gone and so are the descriptors
-  int outside_ = 0;
-  std::condition_variable_any all_inside_;  // signalled when unlocked work has ended
+  int unlocked_threads_ = 0;
+  std::condition_variable_any unlocked_work_done_;  // signalled when unlocked work has ended
   int next_id_ = 1;
   int next_handle_ = 1;
   std::vector<std::unique_ptr<Pollable>> listeners_;
@@ -206,8 +208,8 @@ class Engine {
   std::unordered_map<int, std::pair<Sender*, int>> senders_;
   std::unordered_map<int, std::pair<Receiver*, int>> receivers_;
   struct Refusals {
-    uint64_t told_us = 0;
-    int untold = 0;
+    uint64_t reported_us = 0;
+    int unreported_count = 0;
     int error_number = 0;
     std::string message;
   };

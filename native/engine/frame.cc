@@ -44,26 +44,27 @@ FrameError CheckChunk(const FrameHeader& h) {
   return FrameError::kNone;
 }
 
-FrameError CheckDirectChunk(const FrameHeader& h) {
+FrameError CheckZeroCopyChunk(const FrameHeader& h) {
   if (h.seq == 0) return FrameError::kName;
   if (h.map_entries == 0 || h.map_entries > kMapEntriesMax) return FrameError::kMap;
   if (h.raw_bytes == 0 || h.raw_bytes > kChunkBytesMax) return FrameError::kLength;
   if (h.raw_bytes % kPageBytes != 0) return FrameError::kLength;
-  if (h.encoded_bytes != h.raw_bytes / kPageBytes * kDirectRecordBytes) return FrameError::kLength;
+  if (h.encoded_bytes != h.raw_bytes / kPageBytes * kZeroCopyRecordBytes)
+    return FrameError::kLength;
   return h.plain_bytes() == h.map_entries * 8 + h.encoded_bytes ? FrameError::kNone
                                                                 : FrameError::kLength;
 }
 
 FrameError CheckByType(const FrameHeader& h) {
-  if (h.sealed()) {
+  if (h.is_encrypted()) {
     // Handshake frames cannot be encrypted, because the stream has no key yet.
     if (h.type <= FrameType::kAccept) return FrameError::kType;
-    if (h.body_bytes < kSealBytes) return FrameError::kLength;
+    if (h.body_bytes < kEncryptionOverheadBytes) return FrameError::kLength;
     if (h.tag != 0) return FrameError::kCheck;
     // Zero-copy frames are never encrypted.
-    if (h.type >= FrameType::kDirectGrant) return FrameError::kType;
+    if (h.type >= FrameType::kZeroCopyGrant) return FrameError::kType;
   }
-  const uint32_t flags = h.flags & ~kSealed;
+  const uint32_t flags = h.flags & ~kEncrypted;
   switch (h.type) {
     case FrameType::kChallenge:
       return h.body_bytes == kChallengeBytes ? FrameError::kNone : FrameError::kLength;
@@ -95,23 +96,23 @@ FrameError CheckByType(const FrameHeader& h) {
       return h.plain_bytes() <= kContentPieceBytesMax ? FrameError::kNone : FrameError::kLength;
     case FrameType::kRdmaOffer:
       return h.plain_bytes() == kRdmaOfferBytes ? FrameError::kNone : FrameError::kLength;
-    case FrameType::kWindowAsk:
+    case FrameType::kWindowRequest:
       return h.plain_bytes() == sizeof(Window) ? FrameError::kNone : FrameError::kLength;
-    case FrameType::kDirectGrant:
+    case FrameType::kZeroCopyGrant:
     case FrameType::kWindowGrant:
-      return h.plain_bytes() == sizeof(DirectGrant) ? FrameError::kNone : FrameError::kLength;
-    case FrameType::kPathAsk:
-    case FrameType::kPathGone:
+      return h.plain_bytes() == sizeof(ZeroCopyGrant) ? FrameError::kNone : FrameError::kLength;
+    case FrameType::kPathQuery:
+    case FrameType::kPathDestroyed:
       return h.plain_bytes() == kRdmaTokenFrameBytes ? FrameError::kNone : FrameError::kLength;
-    case FrameType::kChunkDirect:
-      return (flags & ~kPagesFollow) == 0 ? CheckDirectChunk(h) : FrameError::kType;
-    case FrameType::kDirectRefused:
+    case FrameType::kChunkZeroCopy:
+      return (flags & ~kPagesFollow) == 0 ? CheckZeroCopyChunk(h) : FrameError::kType;
+    case FrameType::kZeroCopyRefused:
     case FrameType::kWindowRefused:
     case FrameType::kRdmaFailed:
       return h.plain_bytes() <= kRdmaReasonBytesMax ? FrameError::kNone : FrameError::kLength;
     case FrameType::kRdmaReady:
     case FrameType::kReset:
-    case FrameType::kRefusalsHeard:
+    case FrameType::kRefusalsConfirmed:
       return h.plain_bytes() == 0 ? FrameError::kNone : FrameError::kLength;
   }
   return FrameError::kType;

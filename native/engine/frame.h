@@ -21,7 +21,7 @@ constexpr uint32_t kRdmaOfferBytes = 16 + 8;
 constexpr uint32_t kRdmaReasonBytesMax = 240;
 constexpr uint32_t kRdmaTokenFrameBytes = 16;
 // In a zero-copy chunk, the payload holds only the digest of each page.
-constexpr uint32_t kDirectRecordBytes = 8;
+constexpr uint32_t kZeroCopyRecordBytes = 8;
 // A receiver tells the sender which pages it has cached. That list is sent in pieces, whose size
 // and number have these limits.
 constexpr uint32_t kContentPieceBytesMax = 1024;
@@ -31,8 +31,8 @@ constexpr uint32_t kContentPiecesMax = 4096;
 constexpr uint32_t kPagesPerChunkMax = 16384;
 // An encrypted body consists of the nonce, the ciphertext and the AES-GCM tag. The whole header is
 // associated data, and its CRC field (`tag`) is zero.
-constexpr uint32_t kSealBytes = 12 + 16;
-constexpr uint64_t kChunkFrameOverhead = kHeaderBytes + kMapBytesMax + kSealBytes;
+constexpr uint32_t kEncryptionOverheadBytes = 12 + 16;
+constexpr uint64_t kChunkFrameOverhead = kHeaderBytes + kMapBytesMax + kEncryptionOverheadBytes;
 
 enum class FrameType : uint8_t {
   kChallenge = 1,
@@ -41,9 +41,9 @@ enum class FrameType : uint8_t {
   kChunkPages = 4,
   kChunkBytes = 5,
   kAck = 6,
-  kReset = 7,          // from the receiver: unknown transfer, so the sender must fail
-  kPagesRefused = 8,   // from the receiver: pages to resend in full; `seq` numbers the first
-  kRefusalsHeard = 9,  // from the sender: confirms all refusals up to number `seq`
+  kReset = 7,              // from the receiver: unknown transfer, so the sender must fail
+  kPagesRefused = 8,       // from the receiver: pages to resend in full; `seq` numbers the first
+  kRefusalsConfirmed = 9,  // from the sender: confirms all refusals up to number `seq`
   // From the receiver: a piece of the list of pages that it has cached. `seq` is the piece's index,
   // and `raw_bytes` is the number of pieces.
   kContent = 10,
@@ -52,15 +52,15 @@ enum class FrameType : uint8_t {
   kRdmaReady = 12,   // from the dialler: the queue pair is up; the last frame on the socket
   kRdmaFailed = 13,  // from either side, with a reason: stay on TCP
   // Zero-copy writes:
-  kDirectGrant = 14,    // from the receiver: this stream may send zero-copy chunks
-  kDirectRefused = 15,  // from the receiver: the grant is revoked
-  kPathAsk = 16,        // from the sender: destroy the queue pair with this token, and confirm
-  kPathGone = 17,       // from the receiver: that queue pair is destroyed and writes no more
+  kZeroCopyGrant = 14,    // from the receiver: this stream may send zero-copy chunks
+  kZeroCopyRefused = 15,  // from the receiver: the grant is revoked
+  kPathQuery = 16,        // from the sender: destroy the queue pair with this token, and confirm
+  kPathDestroyed = 17,    // from the receiver: that queue pair is destroyed and writes no more
   // Announces pages that were just written by RDMA, or that follow it over TCP (kPagesFollow). Its
   // payload is their digests.
-  kChunkDirect = 18,
+  kChunkZeroCopy = 18,
   // The window of chunk `seq`: the memory that the receiver registers for its RDMA writes.
-  kWindowAsk = 19,      // from the sender: register these pages
+  kWindowRequest = 19,  // from the sender: register these pages
   kWindowGrant = 20,    // from the receiver: their address and key
   kWindowRefused = 21,  // from the receiver, with a reason: send the chunk as a copy
 };
@@ -72,7 +72,7 @@ constexpr uint32_t kPagesFollow = 2;
 constexpr uint32_t kCodecShift = 4;
 constexpr uint32_t kCodecMask = 0xfu << kCodecShift;
 // Bit 8: the body is encrypted and authenticated.
-constexpr uint32_t kSealed = 1u << 8;
+constexpr uint32_t kEncrypted = 1u << 8;
 
 enum class Codec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2, kZstdDictionary = 3 };
 
@@ -93,14 +93,14 @@ enum class EntryKind : uint8_t {
 };
 
 // A registered memory range (address, length, rkey) that the peer may write to with RDMA. In
-// kDirectGrant only the length is given, which is that of the whole region.
-struct DirectGrant {
+// kZeroCopyGrant only the length is given, which is that of the whole region.
+struct ZeroCopyGrant {
   uint64_t address = 0;
   uint64_t bytes = 0;
   uint32_t key = 0;
   uint32_t zero = 0;
 };
-static_assert(sizeof(DirectGrant) == 24, "this struct is the wire format");
+static_assert(sizeof(ZeroCopyGrant) == 24, "this struct is the wire format");
 
 // Consecutive pages of a region.
 struct Window {
@@ -118,25 +118,27 @@ struct FrameHeader {
   uint64_t credit;         // ack only: absolute bytes
   uint16_t refused;        // ack only: pages refused so far, modulo 2^16
   uint32_t map_entries;    // page chunk only
-  uint32_t flags;          // kSealed, kEndOfBytes, kPagesFollow, the codec of a page chunk
+  uint32_t flags;          // kEncrypted, kEndOfBytes, kPagesFollow, the codec of a page chunk
   uint32_t raw_bytes;      // chunk: bytes before encoding
   uint32_t encoded_bytes;  // chunk: bytes on the wire after the map
   uint32_t tag;            // CRC32C of the header (with a zero tag) and body; 0 if encrypted
 
-  bool sealed() const { return (flags & kSealed) != 0; }
+  bool is_encrypted() const { return (flags & kEncrypted) != 0; }
   bool pages_follow() const {
-    return type == FrameType::kChunkDirect && (flags & kPagesFollow) != 0;
+    return type == FrameType::kChunkZeroCopy && (flags & kPagesFollow) != 0;
   }
   // The body's length after decryption.
-  uint32_t plain_bytes() const { return sealed() ? body_bytes - kSealBytes : body_bytes; }
+  uint32_t plain_bytes() const {
+    return is_encrypted() ? body_bytes - kEncryptionOverheadBytes : body_bytes;
+  }
   bool is_chunk() const {
     return type == FrameType::kChunkPages || type == FrameType::kChunkBytes ||
-           type == FrameType::kChunkDirect;
+           type == FrameType::kChunkZeroCopy;
   }
   // How much of the window the chunk uses. Zero-copy pages count in full, because a retransmission
   // would carry them in its payload.
   uint64_t credit_bytes() const {
-    const uint32_t pages_bytes = type == FrameType::kChunkDirect ? raw_bytes - encoded_bytes : 0;
+    const uint32_t pages_bytes = type == FrameType::kChunkZeroCopy ? raw_bytes - encoded_bytes : 0;
     return kHeaderBytes + uint64_t{body_bytes} + pages_bytes;
   }
   Codec codec() const { return static_cast<Codec>((flags & kCodecMask) >> kCodecShift); }

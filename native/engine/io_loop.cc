@@ -17,7 +17,7 @@ namespace {
 constexpr uint64_t kTickUs = 20000;
 // An I/O thread runs its periodic timer less often once no transfer is open and no socket has had
 // an event for this long.
-constexpr uint64_t kRestUs = 1000000;
+constexpr uint64_t kIdleTickUs = 1000000;
 
 class WakeUp final : public Pollable {
  public:
@@ -47,7 +47,7 @@ IoLoop::~IoLoop() { Close(); }
 
 void IoLoop::Close() {
   if (epoll_fd_ < 0) return;
-  graveyard_.clear();
+  pending_deletes_.clear();
   wake_.reset();
   close(epoll_fd_);
   epoll_fd_ = -1;
@@ -66,7 +66,7 @@ void IoLoop::Run() {
   pthread_setname_np(pthread_self(), "dwcp-io");
   std::vector<epoll_event> events(128);
   int timeout_ms = -1;
-  uint64_t stirred_us = 0;
+  uint64_t last_event_us = 0;
   while (!engine_->stopping()) {
     const int count =
         epoll_wait(epoll_fd_, events.data(), static_cast<int>(events.size()), timeout_ms);
@@ -76,16 +76,16 @@ void IoLoop::Run() {
       if (target->fd() >= 0) target->OnEvents(events[static_cast<size_t>(i)].events);
     }
     Engine::Turn turn(engine_);
-    graveyard_.clear();
+    pending_deletes_.clear();
     const uint64_t now_us = Engine::NowUs();
     if (now_us - last_tick_us_ >= kTickUs) {
       last_tick_us_ = now_us;
       engine_->Tick(this, now_us);
     }
-    if (count > 0) stirred_us = now_us;
-    const bool rests =
-        stream_count == 0 || (now_us - stirred_us >= kRestUs && !engine_->HasTransfers());
-    const uint64_t wait_us = engine_->UntilPacedUs(now_us, rests ? kRestUs : kTickUs);
+    if (count > 0) last_event_us = now_us;
+    const bool is_idle =
+        stream_count == 0 || (now_us - last_event_us >= kIdleTickUs && !engine_->HasTransfers());
+    const uint64_t wait_us = engine_->UntilPacedUs(now_us, is_idle ? kIdleTickUs : kTickUs);
     timeout_ms = static_cast<int>((wait_us + 999) / 1000);
   }
 }

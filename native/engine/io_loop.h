@@ -31,7 +31,9 @@ class IoLoop {
   PageCrc* page_crcs() { return page_crcs_.data(); }
   PageDecoder& decoder() { return decoder_; }
   // Frees `object` after the current batch of epoll events, which may still point to it.
-  void Bury(std::unique_ptr<Pollable> object) { graveyard_.push_back(std::move(object)); }
+  void DeleteLater(std::unique_ptr<Pollable> object) {
+    pending_deletes_.push_back(std::move(object));
+  }
 
   uint32_t stream_count = 0;
 
@@ -43,7 +45,7 @@ class IoLoop {
   int wake_fd_ = -1;
   uint64_t last_tick_us_ = 0;
   std::unique_ptr<Pollable> wake_;
-  std::vector<std::unique_ptr<Pollable>> graveyard_;
+  std::vector<std::unique_ptr<Pollable>> pending_deletes_;
   std::vector<PageCrc> page_crcs_;
   PageDecoder decoder_;
   std::thread thread_;

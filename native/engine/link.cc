@@ -29,37 +29,37 @@ void Link::StreamGone(Stream* stream) {
   bool is_held = false;
   for (auto& sender : senders_) {
     lost += sender->StreamDown(stream->id());
-    is_held = is_held || sender->HoldsBack(stream->id());
+    is_held = is_held || sender->HasHeldChunks(stream->id());
   }
   if (is_held) {
     counters_.paths_held++;
     held_paths_.Hold(stream->rdma_token(), stream->id());
   }
   if (lost > 0) Kick();
-  AskPaths();
+  QueryPaths();
 }
 
-void Link::AskPaths() {
+void Link::QueryPaths() {
   held_paths_.KeepIf([this](int stream) {
     return std::any_of(senders_.begin(), senders_.end(),
-                       [stream](const auto& sender) { return sender->HoldsBack(stream); });
+                       [stream](const auto& sender) { return sender->HasHeldChunks(stream); });
   });
   if (held_paths_.empty() || streams_.empty()) return;
   // Wake a stream to send the query. Streams take turns, so that a stuck one cannot block it.
-  streams_[ask_turn_++ % streams_.size()]->Arm();
+  streams_[query_turn_++ % streams_.size()]->Arm();
 }
 
-bool Link::NextPathAsk(RdmaToken* token) {
+bool Link::NextPathQuery(RdmaToken* token) {
   if (held_paths_.empty()) return false;
-  const std::optional<RdmaToken> due = held_paths_.NextAsk(Engine::NowUs());
+  const std::optional<RdmaToken> due = held_paths_.NextQuery(Engine::NowUs());
   if (due) *token = *due;
   return due.has_value();
 }
 
-void Link::PathGone(const RdmaToken& token) {
-  const std::optional<int> stream = held_paths_.Gone(token);
+void Link::OnPathDestroyed(const RdmaToken& token) {
+  const std::optional<int> stream = held_paths_.ConfirmDestroyed(token);
   if (!stream) return;
-  for (auto& sender : senders_) sender->Settled(*stream);
+  for (auto& sender : senders_) sender->ReleaseHeldChunks(*stream);
   counters_.paths_gone++;
   Kick();
 }
@@ -80,9 +80,9 @@ void Link::CloseRdmaStreams() {
   }
 }
 
-size_t Link::direct_streams() const {
-  return static_cast<size_t>(std::count_if(streams_.begin(), streams_.end(),
-                                           [](const Stream* each) { return each->is_direct(); }));
+size_t Link::zero_copy_streams() const {
+  return static_cast<size_t>(std::count_if(
+      streams_.begin(), streams_.end(), [](const Stream* each) { return each->is_zero_copy(); }));
 }
 
 bool Link::SetKeys(std::shared_ptr<LinkKeys> keys) {
@@ -93,19 +93,19 @@ bool Link::SetKeys(std::shared_ptr<LinkKeys> keys) {
   return true;
 }
 
-bool Link::Renew(Buffer* buffer) {
+bool Link::ReencryptIfStale(Buffer* buffer) {
   if (keys_ == nullptr) return true;
-  const std::shared_ptr<Sealer> sealer(keys_, &keys_->sealer);
-  if (buffer->sealer == sealer && !sealer->IsStale(buffer->nonce)) return true;
-  counters_.chunks_resealed++;
+  const std::shared_ptr<Encryptor> encryptor(keys_, &keys_->encryptor);
+  if (buffer->encryptor == encryptor && !encryptor->IsStale(buffer->nonce)) return true;
+  counters_.chunks_reencrypted++;
   // Swap the buffer's encryptor before unlocking: an acknowledgement handler may read that field.
-  const std::shared_ptr<Sealer> former = std::exchange(buffer->sealer, sealer);
-  Engine::Outside outside(engine_);
-  return buffer->Reseal(former.get());
+  const std::shared_ptr<Encryptor> former = std::exchange(buffer->encryptor, encryptor);
+  Engine::Unlocked unlocked(engine_);
+  return buffer->Reencrypt(former.get());
 }
 
 RdmaCounters Link::rdma_counters() const {
-  RdmaCounters sum = rdma_gone_;
+  RdmaCounters sum = closed_rdma_counters_;
   for (const Stream* stream : streams_) sum.Add(stream->rdma_counters());
   return sum;
 }
@@ -169,18 +169,18 @@ uint64_t Link::Unthrottle(uint64_t now_us) {
   return 0;
 }
 
-bool Link::BindsOne() const {
+bool Link::HasSingleStreamSender() const {
   return std::any_of(senders_.begin(), senders_.end(),
                      [](const auto& sender) { return sender->uses_one_stream(); });
 }
 
 // Returns true if the link's settings just changed and an idle stream has not sent a chunk since.
 // Wakes such streams, so that every stream soon tries the new settings.
-bool Link::LeavesOut() {
-  if (!tuning_progress_.IsFresh(Engine::NowUs()) || BindsOne()) return false;
+bool Link::WakeUntunedStreams() {
+  if (!tuning_progress_.IsFresh(Engine::NowUs()) || HasSingleStreamSender()) return false;
   bool found = false;
   for (Stream* stream : streams_) {
-    if (stream->tuning.given == tuning_progress_.number() || stream->writes()) continue;
+    if (stream->tuning.last_chunk_change == tuning_progress_.number() || stream->writes()) continue;
     if (!stream->armed()) stream->Arm();
     found = true;
   }
@@ -193,31 +193,33 @@ Buffer* Link::Pull(Stream* stream) {
     counters_.idle_pulls++;
     return nullptr;
   }
-  if (stream->tuning.given == tuning_progress_.number() && LeavesOut()) return nullptr;
-  bool wants_room = false;
+  if (stream->tuning.last_chunk_change == tuning_progress_.number() && WakeUntunedStreams())
+    return nullptr;
+  bool is_blocked_by_window = false;
   for (size_t tried = 0; tried < senders_.size(); tried++) {
     Sender& sender = *senders_[turn_++ % senders_.size()];
     bool reinjected = false;
     Buffer* buffer = sender.Pull(stream, &reinjected);
     if (buffer == nullptr) {
-      wants_room = wants_room || sender.WantsRoom();
+      is_blocked_by_window = is_blocked_by_window || sender.IsBlockedByWindow();
       continue;
     }
     counters_.chunks_sent++;
     if (reinjected) counters_.chunks_reinjected++;
-    if (buffer->tuning == tuning_progress_.number() && stream->tuning.given != buffer->tuning) {
-      stream->tuning.given = buffer->tuning;
+    if (buffer->tuning == tuning_progress_.number() &&
+        stream->tuning.last_chunk_change != buffer->tuning) {
+      stream->tuning.last_chunk_change = buffer->tuning;
       // Other streams were paused so that this one could try the link's new settings. Wake them.
       Kick();
     }
-    if (!Renew(buffer))
+    if (!ReencryptIfStale(buffer))
       sender.Fail("ERR_DWCP_CORRUPT",
                   "a chunk was corrupted in this host's memory before it was sent");
     return buffer;
   }
-  if (!wants_room) {
+  if (!is_blocked_by_window) {
     counters_.idle_pulls++;
-    hungry_pulls_++;
+    starved_pulls_++;
   }
   return nullptr;
 }
@@ -227,7 +229,7 @@ void Link::Acked(const Buffer& buffer) {
   Stream* stream = engine_->stream(buffer.stream);
   if (stream == nullptr) return;
   stream->acked_bytes += buffer.wire_bytes();
-  if (tuning_progress_.IsNews(buffer.tuning, stream->tuning)) {
+  if (tuning_progress_.ConfirmsChange(buffer.tuning, stream->tuning)) {
     tuning_progress_.Acknowledged(Engine::NowUs(), &stream->tuning);
   }
 }
@@ -238,14 +240,14 @@ void Link::MeasureWire(uint64_t now_us) {
   const uint64_t took_us = now_us - interval_.at_us;
   if (took_us < kWireIntervalUs) return;
   const uint64_t chunks = counters_.chunks_sent - interval_.chunks;
-  const uint64_t hungry = hungry_pulls_ - interval_.hungry_pulls;
+  const uint64_t starved_count = starved_pulls_ - interval_.starved_pulls;
   const uint64_t acked_bytes = interval_.at_us > 0 ? acked_bytes_ - interval_.acked_bytes : 0;
   if (interval_.at_us > 0 && chunks > 0) {
     // If throughput is still rising, as in TCP slow start, it is only a lower bound on capacity.
     const bool grows = acked_bytes > interval_.acked_before + interval_.acked_before / 4;
-    chooser_.Acknowledged(acked_bytes, took_us, grows || hungry * 2 > chunks);
+    chooser_.Acknowledged(acked_bytes, took_us, grows || starved_count * 2 > chunks);
   }
-  interval_ = {now_us, acked_bytes_, counters_.chunks_sent, hungry_pulls_, acked_bytes};
+  interval_ = {now_us, acked_bytes_, counters_.chunks_sent, starved_pulls_, acked_bytes};
 }
 
 void Link::Tick(uint64_t now_us) {
@@ -253,13 +255,13 @@ void Link::Tick(uint64_t now_us) {
     if (!receiver) continue;
     receiver->Tick(now_us);
     receiver->refusals().Tick();
-    if (!receiver->refusals().untold()) continue;
+    if (!receiver->refusals().has_unsent()) continue;
     for (Stream* stream : streams_) stream->AcksDue();
   }
   // An interval must not include idle time, which would make the wire look slow.
   if (senders_.empty() || streams_.empty() || !encodes()) interval_ = {};
   if (senders_.empty() || streams_.empty()) return;
-  AskPaths();
+  QueryPaths();
   if (encodes()) MeasureWire(now_us);
   // Sample one stream per tick, round-robin. Sampling up to 512 each time would cost too much.
   Stream* measured = streams_[measured_turn_++ % streams_.size()];
@@ -297,7 +299,7 @@ void Link::Kick() {
 void Link::KickOne() {
   KickEncoders();
   if (!MayPull() || streams_.empty()) return;
-  if (BindsOne()) streams_.front()->Arm();
+  if (HasSingleStreamSender()) streams_.front()->Arm();
   for (size_t tried = 0; tried < streams_.size(); tried++) {
     Stream* stream = streams_[kick_turn_++ % streams_.size()];
     if (stream->armed()) continue;
@@ -310,7 +312,7 @@ bool Link::AddSender(std::unique_ptr<Sender> sender) {
   if (senders_.size() >= kSendersMax) return false;
   engine_->Register(sender.get(), id_);
   sender->LimitOutstanding(staging_target_.bytes());
-  for (EarlyCredit& early : early_) {
+  for (EarlyCredit& early : early_credits_) {
     if (early.bytes == 0 || !(early.name == sender->name())) continue;
     AckState ack;
     ack.credit_bytes = std::exchange(early.bytes, 0);
@@ -320,14 +322,14 @@ bool Link::AddSender(std::unique_ptr<Sender> sender) {
   return true;
 }
 
-void Link::HeardEarly(const TransferName& name, const AckState& ack) {
+void Link::StoreEarlyCredit(const TransferName& name, const AckState& ack) {
   // The transfer has sent nothing yet, so an acknowledgement of chunks is for an earlier sender.
   if (ack.cumulative > 0 || ack.word_count > 0) return;
-  for (const EarlyCredit& early : early_) {
+  for (const EarlyCredit& early : early_credits_) {
     // The same credit arrives on every stream, so store it only once.
     if (early.bytes > 0 && early.name == name) return;
   }
-  early_[early_turn_++ % early_.size()] = {name, ack.credit_bytes};
+  early_credits_[early_turn_++ % early_credits_.size()] = {name, ack.credit_bytes};
 }
 
 bool Link::AddReceiver(std::unique_ptr<Receiver> receiver) {

@@ -29,16 +29,16 @@ constexpr size_t kSendersMax = 64;
 
 struct LinkCounters {
   uint64_t wire_bytes_sent = 0, wire_bytes_received = 0, chunks_sent = 0, chunks_reinjected = 0;
-  uint64_t chunks_landed = 0, chunks_duplicate = 0, chunks_corrupt = 0;
+  uint64_t chunks_written = 0, chunks_duplicate = 0, chunks_corrupt = 0;
   // Frames that failed authentication, and repeated frames that were not retransmissions.
   uint64_t frames_forged = 0, frames_replayed = 0;
-  uint64_t chunks_resealed = 0;
+  uint64_t chunks_reencrypted = 0;
   // Bytes that the CPU copied between a region and chunk buffers. Zero-copy chunks add nothing
   // here.
   uint64_t region_copied_bytes = 0;
   // Zero-copy RDMA writes from region to region. A page that fails the receiver's digest check
   // counts as refused.
-  uint64_t direct_chunks = 0, direct_landed_bytes = 0, direct_refused_pages = 0;
+  uint64_t zero_copy_chunks = 0, zero_copy_written_bytes = 0, zero_copy_refused_pages = 0;
   // Queue pairs that failed with writes in flight, and those that the peer then confirmed
   // destroyed.
   uint64_t paths_held = 0, paths_gone = 0;
@@ -95,38 +95,38 @@ class Link {
   // hold the engine's lock (Engine::Guard).
   bool SetKeys(std::shared_ptr<LinkKeys> keys);
   // Sets the RDMA mode for streams that are attached from now on.
-  void SetRdma(RdmaWish wish, const std::string& why_off, bool is_direct) {
-    rdma_wish_ = wish;
-    is_direct_ = is_direct;
-    direct_fallback_.clear();
-    direct_refusal_.clear();
+  void SetRdma(RdmaMode mode, const std::string& why_off, bool is_zero_copy) {
+    rdma_mode_ = mode;
+    is_zero_copy_ = is_zero_copy;
+    zero_copy_fallback_.clear();
+    zero_copy_refusal_.clear();
     rdma_fallback_.clear();
     if (!why_off.empty()) RdmaFellBack(why_off);
   }
-  RdmaWish rdma_wish() const { return rdma_wish_; }
+  RdmaMode rdma_mode() const { return rdma_mode_; }
   // Whether both hosts support zero-copy RDMA writes into regions.
-  bool is_direct() const { return is_direct_; }
+  bool is_zero_copy() const { return is_zero_copy_; }
   // Encryption rules out zero-copy writes, because the CPU must encrypt every page.
-  bool MayWriteDirectly() const { return is_direct_ && keys_ == nullptr; }
+  bool MayUseZeroCopy() const { return is_zero_copy_ && keys_ == nullptr; }
   // Declares that both hosts know zero-copy chunks over TCP.
-  void AllowZeroCopyOverTcp() { is_tcp_direct_ = true; }
-  bool MayWriteDirectlyOverTcp() const { return is_tcp_direct_ && keys_ == nullptr; }
+  void AllowZeroCopyOverTcp() { is_tcp_zero_copy_ = true; }
+  bool MayUseZeroCopyOverTcp() const { return is_tcp_zero_copy_ && keys_ == nullptr; }
   // Records why a transfer's pages are copied through the RDMA ring buffers instead of zero-copy.
-  void DirectFellBack(const std::string& why) { direct_fallback_ = why; }
-  void PeerRefusedDirect(const std::string& why) { direct_refusal_ = "the peer says: " + why; }
+  void ZeroCopyFellBack(const std::string& why) { zero_copy_fallback_ = why; }
+  void PeerRefusedZeroCopy(const std::string& why) { zero_copy_refusal_ = "the peer says: " + why; }
   // Why zero-copy is not used. Gives both hosts' reasons, because the operator has to fix both.
-  std::string direct_fallback() const {
-    const bool has_both = !direct_fallback_.empty() && !direct_refusal_.empty();
-    return direct_fallback_ + (has_both ? "; " : "") + direct_refusal_;
+  std::string zero_copy_fallback() const {
+    const bool has_both = !zero_copy_fallback_.empty() && !zero_copy_refusal_.empty();
+    return zero_copy_fallback_ + (has_both ? "; " : "") + zero_copy_refusal_;
   }
-  size_t direct_streams() const;
+  size_t zero_copy_streams() const;
   // Closes every stream that uses RDMA. The caller must hold the engine's lock (Engine::Guard).
   void CloseRdmaStreams();
   Stream* FindByToken(const RdmaToken& token) const;
   // Sets `token` to the next failed RDMA queue pair whose destruction the peer must be asked to
   // confirm. Returns false if no such request is due.
-  bool NextPathAsk(RdmaToken* token);
-  void PathGone(const RdmaToken& token);
+  bool NextPathQuery(RdmaToken* token);
+  void OnPathDestroyed(const RdmaToken& token);
   // Records that RDMA was requested but a stream fell back to TCP, or to copying its buffers.
   void RdmaFellBack(const std::string& why) {
     rdma_fallback_ = why;
@@ -134,16 +134,16 @@ class Link {
   }
   const std::string& rdma_fallback() const { return rdma_fallback_; }
   uint64_t rdma_fallbacks() const { return rdma_fallbacks_; }
-  void RdmaGone(const RdmaCounters& counters) { rdma_gone_.Add(counters); }
+  void AddClosedRdmaCounters(const RdmaCounters& counters) { closed_rdma_counters_.Add(counters); }
   // Totals over the link's queue pairs, closed pairs included.
   RdmaCounters rdma_counters() const;
   size_t rdma_streams() const;
   // The encryption keys, or null. They cannot change while the caller holds the engine's lock, or
-  // has released it temporarily through Engine::Outside.
+  // has released it temporarily through Engine::Unlocked.
   const std::shared_ptr<LinkKeys>& keys() const { return keys_; }
   // Re-encrypts a chunk that is about to be sent, if its key or nonce is stale. May release the
   // lock.
-  bool Renew(Buffer* buffer);
+  bool ReencryptIfStale(Buffer* buffer);
   // How many chunks a sender may have built, or be building, ahead of the streams.
   size_t ahead_max() const { return streams_.size() + 2 * encoders_; }
   uint32_t encoders() const { return encoders_; }
@@ -185,7 +185,7 @@ class Link {
   void AckChanged(Receiver* receiver) { receiver->generation = ++generation_; }
   // Stores credit that arrives before its sender is opened. Without it, the new sender would send
   // one chunk and then wait a round trip.
-  void HeardEarly(const TransferName& name, const AckState& ack);
+  void StoreEarlyCredit(const TransferName& name, const AckState& ack);
   void Fail(const std::string& code, const std::string& message);
 
  private:
@@ -204,17 +204,17 @@ class Link {
   size_t measured_turn_ = 0;
   PacingBucket bucket_;
   std::shared_ptr<LinkKeys> keys_;
-  RdmaWish rdma_wish_ = RdmaWish::kOff;
+  RdmaMode rdma_mode_ = RdmaMode::kOff;
   std::string rdma_fallback_;
   uint64_t rdma_fallbacks_ = 0;
-  RdmaCounters rdma_gone_;
-  bool is_direct_ = false;
-  bool is_tcp_direct_ = false;
-  std::string direct_fallback_;
-  std::string direct_refusal_;
+  RdmaCounters closed_rdma_counters_;
+  bool is_zero_copy_ = false;
+  bool is_tcp_zero_copy_ = false;
+  std::string zero_copy_fallback_;
+  std::string zero_copy_refusal_;
   HeldPaths<RdmaToken> held_paths_;
-  size_t ask_turn_ = 0;
-  void AskPaths();
+  size_t query_turn_ = 0;
+  void QueryPaths();
   void MeasureWire(uint64_t now_us);
   CodecChooser chooser_;
   uint32_t encoders_;
@@ -223,14 +223,14 @@ class Link {
   // The counters at the start of the current measuring interval. When it ends, the link's rate is
   // computed from them and reported to the codec chooser.
   struct {
-    uint64_t at_us = 0, acked_bytes = 0, chunks = 0, hungry_pulls = 0;
+    uint64_t at_us = 0, acked_bytes = 0, chunks = 0, starved_pulls = 0;
     uint64_t acked_before = 0;  // bytes acknowledged in the previous interval
   } interval_;
-  uint64_t hungry_pulls_ = 0;  // pulls that found no chunk although the window was open
+  uint64_t starved_pulls_ = 0;  // pulls that found no chunk although the window was open
   bool MayPull();
-  bool LeavesOut();
+  bool WakeUntunedStreams();
   // Whether some transfer is restricted to the oldest stream (Sender::UseOneStream).
-  bool BindsOne() const;
+  bool HasSingleStreamSender() const;
   bool HasReceivers() const;
   bool throttled_ = false;
   uint64_t generation_ = 0;
@@ -244,7 +244,7 @@ class Link {
     TransferName name;
     uint64_t bytes;
   };
-  std::array<EarlyCredit, kReceiversMax> early_{};
+  std::array<EarlyCredit, kReceiversMax> early_credits_{};
   size_t early_turn_ = 0;
   LinkCounters counters_;
 };

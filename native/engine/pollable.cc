@@ -25,7 +25,7 @@ void Pollable::CloseFd() {
   fd_ = -1;
 }
 
-void Pollable::Deafen() { epoll_ctl(loop_->epoll_fd(), EPOLL_CTL_DEL, fd_, nullptr); }
+void Pollable::StopPolling() { epoll_ctl(loop_->epoll_fd(), EPOLL_CTL_DEL, fd_, nullptr); }
 
 void Pollable::Want(uint32_t bit, bool wanted) {
   const uint32_t interest = wanted ? (interest_ | bit) : (interest_ & ~bit);

@@ -23,7 +23,7 @@ class Pollable {
   void Open(int fd, uint32_t interest);
   void CloseFd();
   // Removes the descriptor from epoll but keeps it open. A hang-up would otherwise fire for ever.
-  void Deafen();
+  void StopPolling();
   // Sets or clears an epoll event bit, and calls epoll_ctl only if it changed.
   void Want(uint32_t bit, bool wanted);
   bool Wants(uint32_t bit) const { return (interest_ & bit) != 0; }

@@ -16,8 +16,8 @@ struct Tuning {
 // One stream's progress in applying the last change of settings.
 struct StreamTuning {
   uint32_t number = 0;
-  uint64_t effective_us = 0;  // time from the change until it was effective
-  uint32_t given = 0;         // the latest change after which this stream got a chunk
+  uint64_t effective_us = 0;       // time from the change until it was effective
+  uint32_t last_chunk_change = 0;  // the latest change after which this stream got a chunk
 };
 
 class TuningProgress {
@@ -30,7 +30,7 @@ class TuningProgress {
     changed_us_ = now_us;
     // If the link was idle before this change of settings, forget when the last chunk arrived, so
     // that the idle time is not reported as a stall caused by the change.
-    if (now_us - landed_us_ > kIdleUs) landed_us_ = 0;
+    if (now_us - last_write_us_ > kIdleUs) last_write_us_ = 0;
     stall_us_ = 0;
   }
   // Whether the next chunk should be a small one. After a change of settings, each stream first
@@ -43,16 +43,16 @@ class TuningProgress {
   // Whether the settings changed very recently. During that time, streams that have already sent a
   // chunk with the new settings let the other streams go first.
   bool IsFresh(uint64_t now_us) const { return number_ > 0 && now_us - changed_us_ < kFreshUs; }
-  bool IsNews(uint32_t chunk_number, const StreamTuning& stream) const {
+  bool ConfirmsChange(uint32_t chunk_number, const StreamTuning& stream) const {
     return chunk_number == number_ && stream.number != number_;
   }
   void Acknowledged(uint64_t now_us, StreamTuning* stream) const {
     stream->number = number_;
     stream->effective_us = now_us - changed_us_;
   }
-  void Landed(uint64_t now_us) {
-    if (landed_us_ != 0) stall_us_ = std::max(stall_us_, now_us - landed_us_);
-    landed_us_ = now_us;
+  void MarkWritten(uint64_t now_us) {
+    if (last_write_us_ != 0) stall_us_ = std::max(stall_us_, now_us - last_write_us_);
+    last_write_us_ = now_us;
   }
   // The longest gap between two received chunks since the change, including the gap that spans it.
   uint64_t stall_us() const { return stall_us_; }
@@ -64,7 +64,7 @@ class TuningProgress {
   uint32_t number_ = 0;
   size_t trials_ = 0;
   uint64_t changed_us_ = 0;
-  uint64_t landed_us_ = 0;
+  uint64_t last_write_us_ = 0;
   uint64_t stall_us_ = 0;
 };
 

@@ -28,8 +28,8 @@ const std::shared_ptr<const dwcp::ContentKey>& Key() {
   return key;
 }
 
-const std::string& Folder() {
-  static const std::string folder = [] {
+const std::string& ScratchDirectory() {
+  static const std::string directory = [] {
     static char name[] = "/tmp/dwcp-cache-fuzz-XXXXXX";
     Require(mkdtemp(name) != nullptr);
     std::atexit([] {
@@ -41,11 +41,12 @@ const std::string& Folder() {
     });
     return std::string(name);
   }();
-  return folder;
+  return directory;
 }
 
 void WriteFile(const std::string& name, const uint8_t* bytes, size_t count) {
-  const int fd = open((Folder() + name).c_str(), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+  const int fd =
+      open((ScratchDirectory() + name).c_str(), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
   Require(fd >= 0 && write(fd, bytes, count) == static_cast<ssize_t>(count));
   close(fd);
 }
@@ -62,7 +63,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
   if ((how & 1) != 0 && bytes >= dwcp::kSegmentHeaderBytes) {
     dwcp::WriteSegmentHeader(index.data(), *Key(), kSegmentId);
   }
-  size_t true_entries = 0;
+  size_t valid_entries = 0;
   for (uint32_t slot = 0; slot < kFilePagesMax; slot++) {
     const size_t at = dwcp::kSegmentHeaderBytes + slot * dwcp::kSegmentEntryBytes;
     if (at + dwcp::kSegmentEntryBytes > bytes || (how & 2) == 0) break;
@@ -71,7 +72,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
     std::memcpy(&entry.fingerprint, &index[at + 32], sizeof entry.fingerprint);
     if ((how & 4) != 0 && slot < page_count) {
       entry.hash = Key()->Hash(&pages[slot * dwcp::kPageBytes]);
-      true_entries++;
+      valid_entries++;
     }
     dwcp::WriteSegmentEntry(&index[at], entry, slot);
   }
@@ -82,13 +83,13 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
   WriteFile("/0000000000000001.index", index.data(), index.size());
   WriteFile("/0000000000000001.pages", pages.data(), pages.size() - torn);
   try {
-    const auto store = dwcp::ContentStore::Open(Folder(), dwcp::kStoreBytesMin, Key());
+    const auto store = dwcp::ContentStore::Open(ScratchDirectory(), dwcp::kStoreBytesMin, Key());
     alignas(4096) uint8_t page[dwcp::kPageBytes];
     for (const dwcp::SegmentSlot& slot : slots) {
       if (store->Read(slot.entry.hash, page)) Require(Key()->Hash(page) == slot.entry.hash);
     }
-    const bool has_true = (how & 1) != 0 && true_entries > torn;
-    if (has_true) Require(store->counters().hits > 0);
+    const bool has_valid_entry = (how & 1) != 0 && valid_entries > torn;
+    if (has_valid_entry) Require(store->counters().hits > 0);
     // The store must still accept new pages.
     std::memset(page, 0xa5, sizeof page);
     const dwcp::ContentHash hash = Key()->Hash(page);
@@ -98,7 +99,7 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
     Require(held || store->Read(hash, page));
     for (uint64_t id = 2; id < 4; id++) {
       for (const char* ending : {".index", ".pages"}) {
-        unlink((Folder() + "/000000000000000" + std::to_string(id) + ending).c_str());
+        unlink((ScratchDirectory() + "/000000000000000" + std::to_string(id) + ending).c_str());
       }
     }
   } catch (const std::system_error&) {
@@ -108,12 +109,12 @@ void OpenDamaged(uint8_t how, const uint8_t* data, size_t bytes) {
 
 // Feeds fuzzed pieces of a peer's list of cached pages to a ContentExchange. The frame headers are
 // kept valid, because a stream would have rejected invalid ones earlier.
-void Hear(const uint8_t* data, size_t bytes) {
+void ReceiveSummary(const uint8_t* data, size_t bytes) {
   static const auto store = [] {
-    const std::string folder = Folder() + "-heard";
-    auto opened = dwcp::ContentStore::Open(folder, dwcp::kStoreBytesMin, Key());
-    unlink((folder + "/lock").c_str());
-    rmdir(folder.c_str());
+    const std::string directory = ScratchDirectory() + "-heard";
+    auto opened = dwcp::ContentStore::Open(directory, dwcp::kStoreBytesMin, Key());
+    unlink((directory + "/lock").c_str());
+    rmdir(directory.c_str());
     return opened;
   }();
   dwcp::ContentExchange exchange;
@@ -127,7 +128,7 @@ void Hear(const uint8_t* data, size_t bytes) {
     header.seq = data[2] % header.raw_bytes;
     header.body_bytes = data[3] % 64;
     now_us += data[4] * 10000u;
-    if (data[5] % 4 == 0) exchange.Awaits({header.transfer_id, 0}, 1, now_us);
+    if (data[5] % 4 == 0) exchange.IsAwaitingSummary({header.transfer_id, 0}, 1, now_us);
     data += 8;
     bytes -= 8;
     if (header.body_bytes > bytes) return;
@@ -145,16 +146,17 @@ void Hear(const uint8_t* data, size_t bytes) {
 
 // Encodes a list of page fingerprints as it is sent to a peer, and checks that it decodes
 // unchanged.
-void Tell(const uint8_t* data, size_t bytes) {
-  std::vector<uint32_t> told(bytes / 4);
-  for (size_t i = 0; i < told.size(); i++) std::memcpy(&told[i], data + i * 4, 4);
-  std::vector<uint32_t> heard;
-  const dwcp::ContentSummary summary = dwcp::Summarise(&told);
+void SendSummary(const uint8_t* data, size_t bytes) {
+  std::vector<uint32_t> sent_fingerprints(bytes / 4);
+  for (size_t i = 0; i < sent_fingerprints.size(); i++)
+    std::memcpy(&sent_fingerprints[i], data + i * 4, 4);
+  std::vector<uint32_t> received_fingerprints;
+  const dwcp::ContentSummary summary = dwcp::Summarise(&sent_fingerprints);
   for (const std::vector<uint8_t>& piece : summary.pieces) {
     Require(piece.size() <= dwcp::kContentPieceBytesMax);
-    Require(dwcp::ReadPiece(piece.data(), piece.size(), &heard));
+    Require(dwcp::ReadPiece(piece.data(), piece.size(), &received_fingerprints));
   }
-  Require(heard == told);
+  Require(received_fingerprints == sent_fingerprints);
 }
 
 }  // namespace
@@ -167,8 +169,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   bytes -= 2;
   // The file test is slow, so only one input in eight runs it.
   if (kind == 0) OpenDamaged(how, data, bytes);
-  if (kind == 1) Tell(data, bytes);
-  if (kind > 1) Hear(data, bytes);
+  if (kind == 1) SendSummary(data, bytes);
+  if (kind > 1) ReceiveSummary(data, bytes);
   std::vector<uint32_t> fingerprints;
   dwcp::ReadPiece(data, bytes, &fingerprints);
   std::vector<dwcp::SegmentSlot> slots;

@@ -13,14 +13,14 @@ namespace dwcp {
 // One engine's content cache. It is small, so that evictions happen.
 class Cache {
  public:
-  explicit Cache(std::string folder)
-      : folder_(std::move(folder)),
-        store_(ContentStore::Open(folder_, kCacheBytes, Key())),
+  explicit Cache(std::string directory)
+      : directory_(std::move(directory)),
+        store_(ContentStore::Open(directory_, kCacheBytes, Key())),
         filler_(store_) {}
   ~Cache() {
     filler_.Stop();
     store_.reset();
-    std::filesystem::remove_all(folder_);
+    std::filesystem::remove_all(directory_);
   }
   const std::shared_ptr<ContentStore>& store() { return store_; }
   // Fills the cache in the background, while later test rounds run.
@@ -33,7 +33,7 @@ class Cache {
     static constexpr uint8_t secret[kContentSecretBytesMin] = {1};
     return std::make_shared<const ContentKey>(secret, sizeof secret);
   }
-  std::string folder_;
+  std::string directory_;
   std::shared_ptr<ContentStore> store_;
   ContentFiller filler_;
 };

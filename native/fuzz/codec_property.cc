@@ -110,7 +110,7 @@ class Round {
       const uint8_t* records = decoder_.Decode(header, map.data(), out.data());
       if (records == nullptr) Die("a chunk does not decode", seed_);
       map.resize(built.map_entries);
-      Land(map, records, &missing);
+      WriteRecords(map, records, &missing);
       tally_.chunks++;
       tally_.deltas += built.delta;
       tally_.known += built.known;
@@ -126,8 +126,8 @@ class Round {
     if (kind == 1) return {dwcp::Codec::kLz4, 1};
     return {dwcp::Codec::kZstd, static_cast<int>(1 + random_() % 5)};
   }
-  void Land(const std::vector<dwcp::MapEntry>& map, const uint8_t* at,
-            std::vector<uint32_t>* missing) {
+  void WriteRecords(const std::vector<dwcp::MapEntry>& map, const uint8_t* at,
+                    std::vector<uint32_t>* missing) {
     for (const dwcp::MapEntry& entry : map) {
       for (uint32_t i = 0; i < entry.count(); i++) {
         const uint32_t page = entry.first_page + i;
@@ -226,6 +226,6 @@ int main(int count, char** arguments) {
       static_cast<unsigned long long>(tally.compressed),
       static_cast<unsigned long long>(tally.missing),
       static_cast<unsigned long long>(tally.copied));
-  const bool named = tally.deltas > 0 && tally.known > 0 && tally.copied > 0;
-  return named && tally.compressed > 0 && tally.missing > 0 ? 0 : 1;
+  const bool has_refusable = tally.deltas > 0 && tally.known > 0 && tally.copied > 0;
+  return has_refusable && tally.compressed > 0 && tally.missing > 0 ? 0 : 1;
 }

@@ -22,7 +22,7 @@
 #include "fuzz/caches.h"
 #include "fuzz/memory_content.h"
 #include "fuzz/pipe_ends.h"
-#include "fuzz/stranger.h"
+#include "fuzz/rogue_client.h"
 
 namespace {
 
@@ -32,14 +32,14 @@ using dwcp::DamagedFrame;
 using dwcp::Engine;
 using dwcp::Event;
 using dwcp::kPageBytes;
-using dwcp::Stranger;
+using dwcp::RogueClient;
 using Random = std::mt19937_64;
 
 constexpr uint64_t kRoundMaxUs = 10000000;
 constexpr uint64_t kOvertimeUs = 30000000;
 constexpr size_t kIoThreads = 4, kEncodeThreads = 3;
 // This many consecutive rounds share part of their page contents, so that the cache gets hits.
-constexpr uint64_t kAlike = 16;
+constexpr uint64_t kRoundsSharingContent = 16;
 
 [[noreturn]] void Die(const std::string& what, uint64_t seed) {
   fprintf(stderr, "engine_faults: %s (seed %llu)\n", what.c_str(),
@@ -49,7 +49,7 @@ constexpr uint64_t kAlike = 16;
 
 struct Tally {
   uint64_t rounds = 0, kills = 0, hostile = 0, reinjected = 0, refused = 0, corrupt = 0;
-  uint64_t sealed = 0, resealed = 0, forged = 0, replayed = 0;
+  uint64_t encrypted_rounds = 0, reencrypted = 0, forged = 0, replayed = 0;
   uint64_t deltas = 0, compressed = 0, damaged = 0, known = 0, unknown = 0;
   uint64_t cached = 0, duplicates = 0, in_place = 0;
   bool IsEnough() const { return kills > 0 && reinjected > 0 && deltas > 0 && in_place > 0; }
@@ -70,8 +70,8 @@ class Side {
 // A byte stream: one thread writes into the source's socket, one reads from the target's.
 class ByteEnds {
  public:
-  ByteEnds(const std::string& folder, uint64_t seed, size_t bytes)
-      : in_path(folder + "/in"), out_path(folder + "/out"), seed_(seed), bytes_(bytes) {
+  ByteEnds(const std::string& directory, uint64_t seed, size_t bytes)
+      : in_path(directory + "/in"), out_path(directory + "/out"), seed_(seed), bytes_(bytes) {
     unlink(in_path.c_str());
     unlink(out_path.c_str());
     sink_listener_ = dwcp::ListenLocal(out_path);
@@ -140,7 +140,7 @@ class Round {
         random_(seed),
         tally_(tally) {}
 
-  void Run(const std::string& folder) {
+  void Run(const std::string& directory) {
     const uint64_t pages = 64 + random_() % 1024;
     const uint32_t chunk_bytes = 65536u << random_() % 3;
     const uint64_t window_bytes = random_() % 4 == 0 ? 65536 : 1u << 20;
@@ -156,9 +156,9 @@ class Round {
     Side& target = backwards ? dialling_ : listening_;
     listening_link_ = Open(listening_, window_bytes, chunk_bytes);
     dialling_link_ = Open(dialling_, window_bytes, chunk_bytes);
-    sealed_ = random_() % 2 == 0;
-    if (sealed_) Rekey();
-    rekeys_ = sealed_ ? random_() % 3 : 0;
+    is_encrypted_ = random_() % 2 == 0;
+    if (is_encrypted_) Rekey();
+    rekeys_ = is_encrypted_ ? random_() % 3 : 0;
     const int source_link = backwards ? listening_link_ : dialling_link_;
     const int target_link = backwards ? dialling_link_ : listening_link_;
     const bool cached = random_() % 3 == 0;
@@ -177,7 +177,7 @@ class Round {
       dwcp::Link* link = target->link(target_link);
       auto receiver =
           std::make_unique<dwcp::PageReceiver>(link, handle, name_, window_bytes, to, digester);
-      receiver->TakeWrites();
+      receiver->AllowZeroCopyWrites();
       receiver_end = receiver.get();
       link->AddReceiver(std::move(receiver));
     }
@@ -201,7 +201,7 @@ class Round {
       auto sender =
           std::make_unique<dwcp::PageSender>(link, handle, name_, window_bytes, from, digester);
       sender_end = sender.get();
-      const bool is_zero_copy = !sealed_ && random_() % 2 == 0;
+      const bool is_zero_copy = !is_encrypted_ && random_() % 2 == 0;
       if (is_zero_copy) sender->AllowZeroCopy();
       link->SetCodecPolicy(is_zero_copy ? dwcp::CodecPolicy{} : DrawPolicy());
       if (with_content) link->content().Set(content, nullptr);
@@ -213,7 +213,8 @@ class Round {
       sender_end->Send(all);
     }
     std::unique_ptr<ByteEnds> bytes;
-    if (with_bytes) bytes = Carry(source, target, source_link, target_link, window_bytes, folder);
+    if (with_bytes)
+      bytes = Carry(source, target, source_link, target_link, window_bytes, directory);
     dwcp::PipeEnds pipe(source.get(), source_link, target.get(), target_link, seed_, window_bytes);
     const uint64_t end_us = Engine::NowUs() + kRoundMaxUs;
     size_t sent_batches = 1;
@@ -229,7 +230,7 @@ class Round {
       if (Engine::NowUs() > end_us) Die("deadlock: " + Describe(with_bytes), seed_);
       Listen();
       Dial();
-      Harm();
+      InjectFault();
       std::this_thread::sleep_for(std::chrono::microseconds(100));
     }
     if (bytes != nullptr && !bytes->Finish()) Die("a carried byte stream lost its end", seed_);
@@ -260,7 +261,7 @@ class Round {
       auto* words = reinterpret_cast<uint64_t*>(from->page(page));
       // Make some pages compressible and others random.
       for (size_t i = 0; i < kPageBytes / 8; i++) {
-        words[i] = page % 3 == 0 ? random_() : page * 512 + i + seed_ / kAlike;
+        words[i] = page % 3 == 0 ? random_() : page * 512 + i + seed_ / kRoundsSharingContent;
       }
     }
   }
@@ -290,9 +291,9 @@ class Round {
     return {Kind::kAdaptive, {}, random_() % 2 == 0 ? 1u << 20 : 64u << 20};
   }
   std::unique_ptr<ByteEnds> Carry(Side& source, Side& target, int source_link, int target_link,
-                                  uint64_t window_bytes, const std::string& folder) {
+                                  uint64_t window_bytes, const std::string& directory) {
     const dwcp::TransferName name{seed_, 2};
-    auto ends = std::make_unique<ByteEnds>(folder, seed_, (1 + random_() % 256) * 4096);
+    auto ends = std::make_unique<ByteEnds>(directory, seed_, (1 + random_() % 256) * 4096);
     {
       Engine::Guard guard(target.get());
       dwcp::Link* link = target->link(target_link);
@@ -386,7 +387,7 @@ class Round {
       for (uint8_t& byte : secret) byte = static_cast<uint8_t>(random_());
     }
     const size_t key_bytes = random_() % 2 == 0 ? 16 : 32;
-    dwcp::SealLimits limits;
+    dwcp::KeyUsageLimits limits;
     if (random_() % 2 == 0) limits.bytes_per_key = 4u << 20;
     const auto keys = [&](int own) {
       return std::make_shared<dwcp::LinkKeys>(secrets[own].data(), secrets[1 - own].data(),
@@ -400,7 +401,7 @@ class Round {
     if (!dialling_->link(dialling_link_)->SetKeys(keys(1))) Die("no new keys", seed_);
   }
 
-  void Harm() {
+  void InjectFault() {
     if (rekeys_ > 0 && random_() % 32 == 0) {
       rekeys_--;
       Rekey();
@@ -421,36 +422,37 @@ class Round {
     if (hostile_ == 0 || random_() % 8 != 0) return;
     hostile_--;
     tally_.hostile++;
-    Stranger stranger(port_);
+    RogueClient rogue_client(port_);
     const uint64_t kind = random_() % 4;
     if (kind == 0) {
       std::vector<uint8_t> noise(random_() % 4096);
       for (uint8_t& byte : noise) byte = static_cast<uint8_t>(random_());
-      stranger.Send(noise);
+      rogue_client.Send(noise);
       return;
     }
-    stranger.Join();
+    rogue_client.Join();
     // Attach the rogue client to the link, so that its frames reach the chunk parser.
     Listen();
-    for (uint64_t i = 0; i < kind; i++) stranger.Send(DamagedFrame(random_, name_, page_count_));
+    for (uint64_t i = 0; i < kind; i++)
+      rogue_client.Send(DamagedFrame(random_, name_, page_count_));
     // Keep some connections open, so that chunks are sent to a peer that never reads them.
-    if (random_() % 2 == 0) lingering_.push_back(std::move(stranger));
+    if (random_() % 2 == 0) lingering_.push_back(std::move(rogue_client));
   }
   void Count(Side& source, int source_link, Side& target, int target_link,
              const dwcp::Receiver& receiver) {
     {
       Engine::Guard guard(source.get());
       tally_.reinjected += source->link(source_link)->counters().chunks_reinjected;
-      tally_.resealed += source->link(source_link)->counters().chunks_resealed;
+      tally_.reencrypted += source->link(source_link)->counters().chunks_reencrypted;
     }
     Engine::Guard guard(target.get());
     const dwcp::LinkCounters& counters = target->link(target_link)->counters();
     tally_.in_place +=
-        (receiver.counters().landed_bytes - counters.region_copied_bytes) / kPageBytes;
+        (receiver.counters().written_bytes - counters.region_copied_bytes) / kPageBytes;
     tally_.corrupt += counters.chunks_corrupt;
     tally_.forged += counters.frames_forged;
     tally_.replayed += counters.frames_replayed;
-    if (sealed_) tally_.sealed++;
+    if (is_encrypted_) tally_.encrypted_rounds++;
   }
 
   Side& listening_;
@@ -463,13 +465,13 @@ class Round {
   int listening_link_ = 0, dialling_link_ = 0;
   size_t wanted_streams_ = 1;
   uint64_t kills_ = 0, hostile_ = 0, rekeys_ = 0;
-  bool sealed_ = false;
+  bool is_encrypted_ = false;
   size_t acked_batches_ = 0;
   bool drained_ = false;
   dwcp::TransferName name_{};
   uint64_t page_count_ = 0;
   std::set<int> dialled_;
-  std::vector<Stranger> lingering_;
+  std::vector<RogueClient> lingering_;
 };
 
 }  // namespace
@@ -478,18 +480,18 @@ int main(int count, char** arguments) {
   const double seconds = count > 1 ? atof(arguments[1]) : 10;
   uint64_t seed = count > 2 ? strtoull(arguments[2], nullptr, 10) : std::random_device{}();
   signal(SIGPIPE, SIG_IGN);
-  char folder[] = "/tmp/dwcp-engine-faults-XXXXXX";
-  if (mkdtemp(folder) == nullptr) return 1;
+  char directory[] = "/tmp/dwcp-engine-faults-XXXXXX";
+  if (mkdtemp(directory) == nullptr) return 1;
   fprintf(stderr, "engine_faults: first seed %llu\n", static_cast<unsigned long long>(seed));
   Tally tally;
   auto caches = std::unique_ptr<Caches>(
-      new Caches{Cache(folder + std::string("/a")), Cache(folder + std::string("/b"))});
+      new Caches{Cache(directory + std::string("/a")), Cache(directory + std::string("/b"))});
   const uint64_t end_us = Engine::NowUs() + static_cast<uint64_t>(seconds * 1e6);
   // Run overtime until every kind of event was seen: a slow machine may not have met a delta yet.
-  const auto goes_on = [&] {
+  const auto should_continue = [&] {
     return Engine::NowUs() < end_us + (tally.IsEnough() ? 0 : kOvertimeUs);
   };
-  while (goes_on()) {
+  while (should_continue()) {
     // Every ten rounds, destroy both engines with whatever is still open, and start new ones.
     Side listening;
     Side dialling;
@@ -499,21 +501,22 @@ int main(int count, char** arguments) {
       port = listening->Listen("127.0.0.1", 0);
     }
     if (port <= 0) Die("cannot listen", seed);
-    for (int i = 0; i < 10 && goes_on(); i++) {
-      Round(listening, dialling, *caches, port, seed++, tally).Run(folder);
+    for (int i = 0; i < 10 && should_continue(); i++) {
+      Round(listening, dialling, *caches, port, seed++, tally).Run(directory);
     }
   }
   tally.cached = caches->listening.hits() + caches->dialling.hits();
   caches.reset();
-  unlink((std::string(folder) + "/out").c_str());
-  rmdir(folder);
+  unlink((std::string(directory) + "/out").c_str());
+  rmdir(directory);
   printf("engine_faults: rounds=%" PRIu64 " kills=%" PRIu64 " hostile=%" PRIu64
          " reinjected=%" PRIu64 " corrupt=%" PRIu64 " refused=%" PRIu64 " sealed=%" PRIu64
          " resealed=%" PRIu64 " forged=%" PRIu64 " replayed=%" PRIu64 " deltas=%" PRIu64
          " compressed=%" PRIu64 " damaged=%" PRIu64 " known=%" PRIu64 " unknown=%" PRIu64
          " cached=%" PRIu64 " duplicates=%" PRIu64 " in_place=%" PRIu64 "\n",
          tally.rounds, tally.kills, tally.hostile, tally.reinjected, tally.corrupt, tally.refused,
-         tally.sealed, tally.resealed, tally.forged, tally.replayed, tally.deltas, tally.compressed,
-         tally.damaged, tally.known, tally.unknown, tally.cached, tally.duplicates, tally.in_place);
+         tally.encrypted_rounds, tally.reencrypted, tally.forged, tally.replayed, tally.deltas,
+         tally.compressed, tally.damaged, tally.known, tally.unknown, tally.cached,
+         tally.duplicates, tally.in_place);
   return tally.IsEnough() ? 0 : 1;
 }

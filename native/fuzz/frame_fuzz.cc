@@ -28,23 +28,24 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   }
   dwcp::FrameHeader header;
   if (dwcp::ReadHeader(header_bytes, &header) != dwcp::FrameError::kNone) return 0;
-  Require(header.body_bytes <= dwcp::kMapBytesMax + dwcp::kChunkBytesMax + dwcp::kSealBytes);
+  Require(header.body_bytes <=
+          dwcp::kMapBytesMax + dwcp::kChunkBytesMax + dwcp::kEncryptionOverheadBytes);
   // An accepted header must survive a round trip, so that nothing is read two ways.
   uint8_t again[dwcp::kHeaderBytes];
   dwcp::WriteHeader(again, header);
   dwcp::FrameHeader reread;
   Require(dwcp::ReadHeader(again, &reread) == dwcp::FrameError::kNone);
   Require(reread.seq == header.seq && reread.body_bytes == header.body_bytes);
-  Require(reread.sealed() == header.sealed());
+  Require(reread.is_encrypted() == header.is_encrypted());
   if (!header.is_chunk()) {
-    Require(header.body_bytes <= dwcp::kRefusedBytesMax + dwcp::kSealBytes);
+    Require(header.body_bytes <= dwcp::kRefusedBytesMax + dwcp::kEncryptionOverheadBytes);
     return 0;
   }
   Require(header.seq > 0 && header.encoded_bytes <= dwcp::kChunkBytesMax);
   Require(header.map_entries <= dwcp::kMapEntriesMax);
   Require(header.plain_bytes() == header.map_entries * uint64_t{8} + header.encoded_bytes);
-  const bool is_direct = header.type == dwcp::FrameType::kChunkDirect;
-  if (header.type != dwcp::FrameType::kChunkPages && !is_direct) return 0;
+  const bool is_zero_copy = header.type == dwcp::FrameType::kChunkZeroCopy;
+  if (header.type != dwcp::FrameType::kChunkPages && !is_zero_copy) return 0;
   std::vector<dwcp::MapEntry> map(header.map_entries);
   const size_t rest = bytes - sizeof header_bytes - 1;
   if (rest < map.size() * sizeof map[0]) return 0;
@@ -61,10 +62,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   if (dwcp::IsPlain(header, map.data())) {
     // A zero-copy chunk carries only the digests of its pages, but counts against the flow-control
     // window as if it carried the pages.
-    const uint64_t record_bytes = is_direct ? dwcp::kDirectRecordBytes : 4096;
+    const uint64_t record_bytes = is_zero_copy ? dwcp::kZeroCopyRecordBytes : 4096;
     Require(payload_pages * record_bytes == header.encoded_bytes);
     const uint64_t copied_bytes = dwcp::kHeaderBytes + map.size() * 8 + payload_pages * 4096;
-    Require(header.sealed() || header.credit_bytes() == copied_bytes);
+    Require(header.is_encrypted() || header.credit_bytes() == copied_bytes);
   }
   Require(header.encoded_bytes <= header.raw_bytes);
   return 0;

@@ -41,8 +41,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   dwcp::SendCore sender(kWindowBytes);
   dwcp::ReceiveCore receiver(kWindowBytes, kPages);
   std::set<uint64_t> released;
-  std::set<uint64_t> landed;
-  uint64_t landed_bytes_max = 0;
+  std::set<uint64_t> written_seqs;
+  uint64_t written_bytes_max = 0;
   while (!input.done()) {
     switch (input.Byte() % 5) {
       case 0: {
@@ -75,22 +75,22 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
         const uint64_t seq = input.Number();
         const uint64_t size = input.Byte() * 64;  // bounded, as ReadHeader guarantees
         const dwcp::Offer offer = receiver.Offered(seq, size);
-        if (offer == dwcp::Offer::kDuplicate) Require(landed.count(seq) == 1);
+        if (offer == dwcp::Offer::kDuplicate) Require(written_seqs.count(seq) == 1);
         if (offer != dwcp::Offer::kNew) break;
-        Require(landed.insert(seq).second);
+        Require(written_seqs.insert(seq).second);
         Require(seq - receiver.cumulative() <= dwcp::kOutstandingMax);
         const bool first = seq == receiver.cumulative() + 1;
         Require(first || size <= kWindowBytes);
-        landed_bytes_max += size;
+        written_bytes_max += size;
         for (uint64_t i = 0; i < 3; i++) receiver.AdmitPage(input.Byte() % kPages, seq);
-        receiver.Landed(seq);
+        receiver.MarkWritten(seq);
         break;
       }
       default: {
         dwcp::AckState ack;
         receiver.Describe(&ack);
         Require(ack.word_count <= ack.words.size());
-        Require(ack.credit_bytes <= landed_bytes_max + kWindowBytes);
+        Require(ack.credit_bytes <= written_bytes_max + kWindowBytes);
         break;
       }
     }

@@ -25,18 +25,18 @@ class MemoryContent final : public ContentSource, public ContentFilter {
   }
   bool Holds(const uint8_t*, PageCrc crc, ContentHash* hash) override {
     std::lock_guard<std::mutex> lock(mutex_);
-    if (believed_.count(crc) == 0) return false;
+    if (advertised_.count(crc) == 0) return false;
     *hash = HashOf(crc);
     return true;
   }
   void Refused() override { refused++; }
   // Makes the sender believe that the receiver has cached this page. The page is actually stored
-  // only if `really` is true.
-  void Learn(const uint8_t* page, bool really) {
+  // only if `is_stored` is true.
+  void Learn(const uint8_t* page, bool is_stored) {
     std::lock_guard<std::mutex> lock(mutex_);
     const PageCrc crc = CrcOfPage(page);
-    believed_.insert(crc);
-    if (really) pages_[HashOf(crc)] = std::vector<uint8_t>(page, page + kPageBytes);
+    advertised_.insert(crc);
+    if (is_stored) pages_[HashOf(crc)] = std::vector<uint8_t>(page, page + kPageBytes);
   }
   std::atomic<uint64_t> served{0}, refused{0};
 
@@ -47,7 +47,7 @@ class MemoryContent final : public ContentSource, public ContentFilter {
     return hash;
   }
   std::mutex mutex_;
-  std::set<PageCrc> believed_;
+  std::set<PageCrc> advertised_;
   std::map<ContentHash, std::vector<uint8_t>> pages_;
 };
 

@@ -106,7 +106,7 @@ double CpuSeconds() {
 }
 
 // Whether CPU use drops. Queued work may fill the first intervals, but a busy loop fills them all.
-bool ComesToRest() {
+bool BecomesIdle() {
   for (int interval = 0; interval < 10; interval++) {
     const double before = CpuSeconds();
     usleep(100000);
@@ -143,11 +143,11 @@ struct Tally {
   uint64_t rounds = 0, failed = 0, loaded = 0, passed = 0, rests = 0, replaced = 0;
 };
 
-void Round(const std::string& folder, uint64_t seed, Tally* tally) {
+void Round(const std::string& directory, uint64_t seed, Tally* tally) {
   Random random(seed);
   const auto one_in = [&random](uint64_t n) { return random() % n == 0; };
-  const std::string control_path = folder + "/control", out_path = folder + "/out";
-  const std::string in_path = folder + "/in", carried_path = folder + "/carried";
+  const std::string control_path = directory + "/control", out_path = directory + "/out";
+  const std::string in_path = directory + "/in", carried_path = directory + "/carried";
   const int control_listener = dwcp::ListenLocal(control_path);
   const int qemu_listener = dwcp::ListenLocal(in_path);
   const auto ram = Region::Create("ram", kPages * kPageBytes);
@@ -158,7 +158,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
   size_t written = 0;
   size_t unacknowledged = 0;
   bool finished = false, failed = false;
-  std::vector<uint8_t> on_its_way, loaded;
+  std::vector<uint8_t> in_flight, loaded;
   {
     Source source([] {}, out_path, control_path, {kPageBytes, {}});
     Target target([] {}, {carried_path, in_path, getpid(), kPages, dwcp::PageDigester::Random()});
@@ -171,10 +171,10 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
       written += writing.Write(stream.data() + written, std::min(piece, stream.size() - written));
       if (written == stream.size() && writing.fd >= 0) shutdown(writing.fd, SHUT_WR);
       const std::vector<uint8_t> more = control.Read(piece);
-      on_its_way.insert(on_its_way.end(), more.begin(), more.end());
-      if (!on_its_way.empty() && one_in(200)) on_its_way[random() % on_its_way.size()] ^= 0x40;
-      const size_t sent = carried.Write(on_its_way.data(), on_its_way.size());
-      on_its_way.erase(on_its_way.begin(), on_its_way.begin() + static_cast<ptrdiff_t>(sent));
+      in_flight.insert(in_flight.end(), more.begin(), more.end());
+      if (!in_flight.empty() && one_in(200)) in_flight[random() % in_flight.size()] ^= 0x40;
+      const size_t sent = carried.Write(in_flight.data(), in_flight.size());
+      in_flight.erase(in_flight.begin(), in_flight.begin() + static_cast<ptrdiff_t>(sent));
       const std::shared_ptr<ProcessRam> found = target.state().ram;
       const std::vector<uint8_t> given = waiting.Read(one_in(2) ? piece : 0);
       loaded.insert(loaded.end(), given.begin(), given.end());
@@ -218,7 +218,7 @@ void Round(const std::string& folder, uint64_t seed, Tally* tally) {
     if (one_in(16)) {
       usleep(20000);
       tally->rests++;
-      if (!ComesToRest()) {
+      if (!BecomesIdle()) {
         fprintf(stderr, "qemu_relay_faults: a relay is busy-looping (seed %llu)\n",
                 static_cast<unsigned long long>(seed));
         abort();
@@ -265,13 +265,13 @@ int main(int argc, char** argv) {
   signal(SIGPIPE, SIG_IGN);
   const int seconds = argc > 1 ? atoi(argv[1]) : 10;
   uint64_t seed = argc > 2 ? strtoull(argv[2], nullptr, 10) : std::random_device{}();
-  char folder[] = "/tmp/dwcp-relay-XXXXXX";
-  if (mkdtemp(folder) == nullptr) return 1;
-  CheckSendBuffer(std::string(folder) + "/buffer");
+  char directory[] = "/tmp/dwcp-relay-XXXXXX";
+  if (mkdtemp(directory) == nullptr) return 1;
+  CheckSendBuffer(std::string(directory) + "/buffer");
   Tally tally;
   const auto until = std::chrono::steady_clock::now() + std::chrono::seconds(seconds);
-  while (std::chrono::steady_clock::now() < until) Round(folder, seed++, &tally);
-  rmdir(folder);
+  while (std::chrono::steady_clock::now() < until) Round(directory, seed++, &tally);
+  rmdir(directory);
   printf(
       "rounds=%llu failed=%llu loaded=%llu passed_through=%llu replaced=%llu rested=%llu "
       "last_seed=%llu\n",

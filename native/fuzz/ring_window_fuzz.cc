@@ -44,13 +44,13 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   while (size > 0) {
     switch (Take<uint8_t>(&data, &size) % 6) {
       case 0: {  // an honest write
-        const uint64_t room = writer.Room();
-        Hold(writer.offset() + room <= grant.ring_bytes);
-        Hold(writer.untaken() + room <= grant.ring_bytes);
-        if (room == 0) break;
-        const uint64_t bytes = 1 + Take<uint32_t>(&data, &size) % room;
+        const uint64_t writable_bytes = writer.WritableBytes();
+        Hold(writer.offset() + writable_bytes <= grant.ring_bytes);
+        Hold(writer.untaken() + writable_bytes <= grant.ring_bytes);
+        if (writable_bytes == 0) break;
+        const uint64_t bytes = 1 + Take<uint32_t>(&data, &size) % writable_bytes;
         const auto position = static_cast<uint32_t>(writer.written());
-        writer.Wrote(bytes);
+        writer.RecordWrite(bytes);
         Hold(reader.Arrived(bytes, position));
         held++;
         break;
@@ -59,19 +59,19 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         const uint64_t before = reader.readable();
         const auto bytes = Take<uint32_t>(&data, &size);
         const auto position = Take<uint32_t>(&data, &size);
-        RingReader strange = reader;
-        if (strange.Arrived(bytes, position)) {
-          Hold(bytes > 0 && strange.readable() == before + bytes);
-          Hold(strange.readable() <= grant.ring_bytes);
+        RingReader reader_copy = reader;
+        if (reader_copy.Arrived(bytes, position)) {
+          Hold(bytes > 0 && reader_copy.readable() == before + bytes);
+          Hold(reader_copy.readable() <= grant.ring_bytes);
         } else {
-          Hold(strange.readable() == before);
+          Hold(reader_copy.readable() == before);
         }
         break;
       }
       case 2: {  // reads
         const uint64_t piece = reader.contiguous();
         Hold(reader.offset() + piece <= grant.ring_bytes);
-        if (piece > 0) reader.Took(1 + Take<uint32_t>(&data, &size) % piece);
+        if (piece > 0) reader.RecordRead(1 + Take<uint32_t>(&data, &size) % piece);
         break;
       }
       case 3:  // the receives are posted again
@@ -79,25 +79,25 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         held = 0;
         break;
       case 4: {  // an honest credit
-        Hold(writer.Hear(reader.Tell()));
+        Hold(writer.ApplyCredit(reader.MakeCredit()));
         Hold(writer.untaken() <= grant.ring_bytes);
         break;
       }
       case 5: {  // an arbitrary credit
         const RingCredit credit = Take<RingCredit>(&data, &size);
-        RingWriter strange = writer;
-        const uint64_t room = writer.Room();
-        if (!strange.Hear(credit)) Hold(strange.Room() == room);
-        Hold(strange.untaken() <= grant.ring_bytes);
-        Hold(strange.offset() + strange.Room() <= grant.ring_bytes);
+        RingWriter reader_copy = writer;
+        const uint64_t writable_bytes = writer.WritableBytes();
+        if (!reader_copy.ApplyCredit(credit)) Hold(reader_copy.WritableBytes() == writable_bytes);
+        Hold(reader_copy.untaken() <= grant.ring_bytes);
+        Hold(reader_copy.offset() + reader_copy.WritableBytes() <= grant.ring_bytes);
         break;
       }
     }
   }
   // Once the reader has drained the ring and sent its credit, the writer must have space again.
-  while (reader.contiguous() > 0) reader.Took(reader.contiguous());
+  while (reader.contiguous() > 0) reader.RecordRead(reader.contiguous());
   reader.Posted(held);
-  Hold(writer.Hear(reader.Tell()));
-  Hold(writer.untaken() == 0 && writer.Room() > 0);
+  Hold(writer.ApplyCredit(reader.MakeCredit()));
+  Hold(writer.untaken() == 0 && writer.WritableBytes() > 0);
   return 0;
 }

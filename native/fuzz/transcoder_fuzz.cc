@@ -18,14 +18,15 @@ constexpr uint32_t kSector = 512, kDiskSectors = 640;
 constexpr uint32_t kWrite = 1, kFlush = 3, kWriteZeroes = 6, kForcedWrite = 0x10001;
 constexpr int kTurnsMax = 2000;
 
-class Scene {
+class Scenario {
  public:
-  explicit Scene(FuzzedDataProvider* dice) : dice_(*dice), is_hostile_(dice->ConsumeBool()) {}
+  explicit Scenario(FuzzedDataProvider* fuzz_data)
+      : fuzz_data_(*fuzz_data), is_hostile_(fuzz_data->ConsumeBool()) {}
 
   void Play() {
     try {
       ShakeHands();
-      while (dice_.remaining_bytes() > 0) Pick(7) == 0 ? Flush() : Write();
+      while (fuzz_data_.remaining_bytes() > 0) Pick(7) == 0 ? Flush() : Write();
       Flush();
     } catch (const Broken&) {
       assert(is_hostile_ || write_failed_);
@@ -38,14 +39,14 @@ class Scene {
     Bytes data;
   };
 
-  uint32_t Pick(uint32_t most) { return dice_.ConsumeIntegralInRange<uint32_t>(0, most); }
+  uint32_t Pick(uint32_t most) { return fuzz_data_.ConsumeIntegralInRange<uint32_t>(0, most); }
   bool Damages() { return is_hostile_ && Pick(63) == 1; }
 
-  void Say(Transcoder* to, std::initializer_list<uint32_t> words) {
+  void WriteWords(Transcoder* to, std::initializer_list<uint32_t> words) {
     for (const uint32_t word : words) to->from_program.Put(Damages() ? Pick(~0u) : word);
   }
 
-  void Cross(Transcoder* from, Transcoder* to) {
+  void ForwardToPeer(Transcoder* from, Transcoder* to) {
     from->Step(now_us_ += 1000);
     if (from->to_peer.empty()) return;
     from->to_peer.MoveTo(&to->from_peer, from->to_peer.size() - Pick(from->to_peer.size()));
@@ -57,30 +58,31 @@ class Scene {
   void Await(ByteQueue* queue, size_t bytes) {
     for (int turn = 0; queue->size() < bytes; turn++) {
       Require(turn < kTurnsMax, "an answer never comes");
-      Cross(&near_, &far_);
+      ForwardToPeer(&near_, &far_);
       if (is_serving_) Serve();
-      Cross(&far_, &near_);
+      ForwardToPeer(&far_, &near_);
     }
     queue->Drop(bytes);
   }
 
   void ShakeHands() {
-    Say(&far_, {0x4e42444d, 0x41474943, 0x49484156, 0x454f5054});
+    WriteWords(&far_, {0x4e42444d, 0x41474943, 0x49484156, 0x454f5054});
     far_.from_program.Put<uint16_t>(3);
     Await(&near_.to_program, 18);
-    Say(&near_, {3, 0x49484156, 0x454f5054, 8, 0, 0x49484156, 0x454f5054, 7, 0});
+    WriteWords(&near_, {3, 0x49484156, 0x454f5054, 8, 0, 0x49484156, 0x454f5054, 7, 0});
     Await(&far_.to_program, 20);
-    Say(&far_, {0x3e889, 0x045565a9, 7, 3, 12, 0, 5, 0x0d, 0x3e889, 0x045565a9, 7, 1, 0});
+    WriteWords(&far_, {0x3e889, 0x045565a9, 7, 3, 12, 0, 5, 0x0d, 0x3e889, 0x045565a9, 7, 1, 0});
     Await(&near_.to_program, 72);
     is_serving_ = true;
   }
 
   // Writes a range of which only a part has changed, as QEMU's disk mirror does.
   void Write() {
-    const uint32_t command = dice_.PickValueInArray({kWrite, kWrite, kForcedWrite, kWriteZeroes});
+    const uint32_t command =
+        fuzz_data_.PickValueInArray({kWrite, kWrite, kForcedWrite, kWriteZeroes});
     const uint32_t first = Pick(kDiskSectors), offset = first * kSector;
     const uint32_t bytes = Pick(kDiskSectors - first) * kSector;
-    Say(&near_, {0x25609513, command, 0, 1, 0, offset, bytes});
+    WriteWords(&near_, {0x25609513, command, 0, 1, 0, offset, bytes});
     if (command == kWriteZeroes) {
       std::memset(wanted_.data() + offset, 0, bytes);
     } else {
@@ -91,7 +93,7 @@ class Scene {
   }
 
   void Flush() {
-    Say(&near_, {0x25609513, kFlush, 0, 1, 0, 0, 0});
+    WriteWords(&near_, {0x25609513, kFlush, 0, 1, 0, 0, 0});
     Await(&near_.to_program, 16);
     assert(is_hostile_ || (!write_failed_ && durable_ == wanted_));
   }
@@ -105,7 +107,7 @@ class Scene {
     write_failed_ |= fails;
     std::copy(request->data.begin(), request->data.end(), disk_.begin() + request->offset);
     if (request->command == kFlush) durable_ = disk_;
-    Say(&far_, {0x67446698, fails ? 28u : 0u, 0, request->cookie});
+    WriteWords(&far_, {0x67446698, fails ? 28u : 0u, 0, request->cookie});
     taken_.erase(request);
   }
 
@@ -122,7 +124,7 @@ class Scene {
     return true;
   }
 
-  FuzzedDataProvider& dice_;
+  FuzzedDataProvider& fuzz_data_;
   const bool is_hostile_;
   MapCache cache_;
   Transcoder near_{nullptr}, far_{&cache_};
@@ -136,7 +138,7 @@ class Scene {
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  FuzzedDataProvider dice(data, size);
-  Scene(&dice).Play();
+  FuzzedDataProvider fuzz_data(data, size);
+  Scenario(&fuzz_data).Play();
   return 0;
 }

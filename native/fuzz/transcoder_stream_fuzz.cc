@@ -13,7 +13,7 @@ using namespace dwcp::relay;
 
 constexpr uint64_t kTurnUs = 1000, kWithinUs = 10'000'000;
 
-void Cross(Transcoder* from, Transcoder* to, uint64_t now_us) {
+void ForwardToPeer(Transcoder* from, Transcoder* to, uint64_t now_us) {
   from->Step(now_us);
   from->to_peer.MoveTo(&to->from_peer, from->to_peer.size());
 }
@@ -24,10 +24,11 @@ void CarryStream(const uint8_t* data, size_t size, size_t piece_bytes, PageCache
   unsent.Append(data, size);
   for (uint64_t now_us = kTurnUs; !near.done() || !far.done(); now_us += kTurnUs) {
     assert(now_us < kWithinUs);
-    unsent.MoveTo(&near.from_program, std::min({piece_bytes, unsent.size(), near.program_room()}));
+    unsent.MoveTo(&near.from_program,
+                  std::min({piece_bytes, unsent.size(), near.program_capacity()}));
     if (unsent.empty()) near.ProgramEnded();
-    Cross(&near, &far, now_us);
-    Cross(&far, &near, now_us);
+    ForwardToPeer(&near, &far, now_us);
+    ForwardToPeer(&far, &near, now_us);
     far.to_program.MoveTo(&arrived, far.to_program.size());
     if (far.delivered_all()) far.ProgramEnded();
   }

@@ -31,7 +31,7 @@ Heartbeat::~Heartbeat() {
   if (fd_ >= 0) close(fd_);
 }
 
-void Heartbeat::Tell(uint64_t counter) {
+void Heartbeat::SendCounter(uint64_t counter) {
   if (fd_ < 0) return;
   const uint64_t now_ns = MonotonicNs();
   if (now_ns - last_ns_ < kIntervalNs) return;

@@ -18,7 +18,7 @@ class Heartbeat {
   Heartbeat(const Heartbeat&) = delete;
   Heartbeat& operator=(const Heartbeat&) = delete;
 
-  void Tell(uint64_t counter);
+  void SendCounter(uint64_t counter);
 
  private:
   int fd_ = -1;

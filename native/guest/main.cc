@@ -24,7 +24,7 @@ using Flags = std::map<std::string, std::string>;
 
 // A failure is only logged, because the agent has other ways to find dirty pages. The descriptor
 // stays open for the life of the process.
-void LetWritesBeTracked(const dwcp::Region& region) {
+void EnableWriteTracking(const dwcp::Region& region) {
   try {
     dwcp::TrackWrites(region.data(), region.size_bytes());
   } catch (const std::system_error& error) {
@@ -128,7 +128,7 @@ int main(int argc, char** argv) {
       guest.workload.Initialize({Number(flags, "dirty-rate", 0), Number(flags, "working-set", 0),
                                  Number(flags, "zero-permille", 250)});
     }
-    LetWritesBeTracked(*guest.region);
+    EnableWriteTracking(*guest.region);
     if (!is_incoming) guest.workload.Resume();
     dwcp::guest::ServeControl(socket_path->second,
                               [&guest](const std::string& line) { return guest.Answer(line); });

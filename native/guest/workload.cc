@@ -136,7 +136,7 @@ void Workload::Ledger() {
     header_->last_operation_us = now_us;
     header_->operations = number;
     // Write the heartbeat while holding the lock, so that none is written after Pause has returned.
-    heartbeat_.Tell(number);
+    heartbeat_.SendCounter(number);
     lock.unlock();
     std::this_thread::sleep_for(std::chrono::microseconds(kOperationIntervalUs));
     lock.lock();

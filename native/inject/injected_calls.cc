@@ -14,8 +14,8 @@ namespace dwcp {
 namespace {
 
 constexpr auto kStopsWithin = std::chrono::seconds(2);
-constexpr timespec kBetweenLooks{0, 20'000};
-constexpr timespec kBetweenTries{0, 500'000};
+constexpr timespec kPollInterval{0, 20'000};
+constexpr timespec kRetryInterval{0, 500'000};
 constexpr int kTriesMax = 200;
 constexpr uint64_t kAllButTrap = ~(uint64_t{1} << (SIGTRAP - 1));
 // The two bytes of the `syscall` instruction, read as a little-endian word.
@@ -33,12 +33,12 @@ int AwaitFirstStop(pid_t pid) {
   const auto deadline = std::chrono::steady_clock::now() + kStopsWithin;
   for (;;) {
     int status = 0;
-    const pid_t told = waitpid(pid, &status, __WALL | WNOHANG);
-    if (told == pid && WIFSTOPPED(status)) return status;
-    if (told != 0) Refused(ESRCH, "stopping the process with ptrace");
+    const pid_t waited_pid = waitpid(pid, &status, __WALL | WNOHANG);
+    if (waited_pid == pid && WIFSTOPPED(status)) return status;
+    if (waited_pid != 0) Refused(ESRCH, "stopping the process with ptrace");
     if (std::chrono::steady_clock::now() > deadline)
       Refused(ETIMEDOUT, "stopping the process with ptrace");
-    nanosleep(&kBetweenLooks, nullptr);
+    nanosleep(&kPollInterval, nullptr);
   }
 }
 
@@ -70,7 +70,7 @@ InjectedCalls::InjectedCalls(pid_t pid) : pid_(pid) {
       throw;
     }
     if (is_held) return;
-    nanosleep(&kBetweenTries, nullptr);
+    nanosleep(&kRetryInterval, nullptr);
   }
   Refused(EAGAIN, "the process's main thread was never found in a system call");
 }

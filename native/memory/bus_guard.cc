@@ -22,7 +22,7 @@ struct Slot {
 std::array<Slot, 1024> slots;
 struct sigaction former_action;
 
-bool Rescue(const uint8_t* address) {
+bool RecoverFromFault(const uint8_t* address) {
   for (Slot& slot : slots) {
     uint8_t* data = slot.data;
     const uint64_t size_bytes = slot.size_bytes;
@@ -39,7 +39,7 @@ bool Rescue(const uint8_t* address) {
 
 void OnBusError(int, siginfo_t* info, void*) {
   const bool is_fault = info->si_code > 0;
-  if (is_fault && Rescue(static_cast<const uint8_t*>(info->si_addr))) return;
+  if (is_fault && RecoverFromFault(static_cast<const uint8_t*>(info->si_addr))) return;
   // This SIGBUS is not from a guarded mapping, so pass it to the previous handler. A real fault
   // recurs when we return; a signal sent by a process has to be raised again.
   sigaction(SIGBUS, &former_action, nullptr);

@@ -33,11 +33,12 @@ class Crc32cShift {
     for (int bit = 1; bit < 32; bit++) matrix[bit] = uint32_t{1} << (bit - 1);
     for (int i = 0; i < log2_bytes + 3; i++) {
       uint32_t square[32];
-      for (int bit = 0; bit < 32; bit++) square[bit] = Times(matrix, matrix[bit]);
+      for (int bit = 0; bit < 32; bit++) square[bit] = Multiply(matrix, matrix[bit]);
       for (int bit = 0; bit < 32; bit++) matrix[bit] = square[bit];
     }
     for (int k = 0; k < 4; k++) {
-      for (uint32_t byte = 0; byte < 256; byte++) table_[k][byte] = Times(matrix, byte << (8 * k));
+      for (uint32_t byte = 0; byte < 256; byte++)
+        table_[k][byte] = Multiply(matrix, byte << (8 * k));
     }
   }
 
@@ -47,7 +48,7 @@ class Crc32cShift {
   }
 
  private:
-  static uint32_t Times(const uint32_t* matrix, uint32_t vector) {
+  static uint32_t Multiply(const uint32_t* matrix, uint32_t vector) {
     uint32_t sum = 0;
     for (int bit = 0; vector != 0; bit++, vector >>= 1) {
       if ((vector & 1) != 0) sum ^= matrix[bit];

@@ -36,7 +36,7 @@ class Scanner {
   explicit Scanner(const DigestScan& scan)
       : scan_(scan),
         end_(scan.first_page + scan.page_count),
-        digests_(scan.page_count, scan.digester.of_zeros()) {
+        digests_(scan.page_count, scan.digester.zero_page_digest()) {
     if (scan.region != nullptr && !scan.marks_discarded) return;
     const std::string path = "/proc/" + std::to_string(scan.pid) + "/pagemap";
     const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC);
@@ -117,7 +117,8 @@ class Scanner {
     for (uint64_t page = first; page < end; page++) {
       const uint64_t entry = entries[page - first];
       const bool has_memory = (entry & kPresent) != 0 && (entry & kRealPage) != 0;
-      if (!has_memory && DigestOf(page) == scan_.digester.of_zeros()) DigestOf(page) = kNeverLanded;
+      if (!has_memory && DigestOf(page) == scan_.digester.zero_page_digest())
+        DigestOf(page) = kNeverWritten;
     }
   }
 

@@ -20,7 +20,7 @@ struct DigestScan {
   pid_t pid = 0;
   // Where page 0 is in process `pid`.
   uint64_t address = 0;
-  // A page of zeros for which process `pid` has no memory gets kNeverLanded as its digest.
+  // A page of zeros for which process `pid` has no memory gets kNeverWritten as its digest.
   bool marks_discarded = false;
   uint64_t first_page = 0;
   uint32_t page_count = 0;

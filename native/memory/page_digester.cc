@@ -104,7 +104,7 @@ PageDigest Fold(const Key& key, const Sums& sums) {
 }  // namespace
 
 PageDigester::PageDigester(std::shared_ptr<const Key> key) : key_(std::move(key)) {
-  of_zeros_ = Digest(kZeroPage);
+  zero_page_digest_ = Digest(kZeroPage);
 }
 
 PageDigester PageDigester::Keyed(const uint8_t* key) { return PageDigester(Expand(key)); }

@@ -15,7 +15,7 @@
 namespace dwcp {
 
 using PageDigest = uint64_t;
-constexpr PageDigest kNeverLanded = ~PageDigest{0};
+constexpr PageDigest kNeverWritten = ~PageDigest{0};
 constexpr size_t kDigestKeyBytes = 16;
 
 // Cheap to copy, and safe to use on several threads at once.
@@ -34,7 +34,7 @@ class PageDigester {
   PageDigest CopyAndDigest(void* target, const void* page) const;
   // The same result without SIMD, for tests.
   PageDigest DigestScalar(const void* page) const;
-  PageDigest of_zeros() const { return of_zeros_; }
+  PageDigest zero_page_digest() const { return zero_page_digest_; }
 
   struct Key;
 
@@ -42,7 +42,7 @@ class PageDigester {
   explicit PageDigester(std::shared_ptr<const Key> key);
 
   std::shared_ptr<const Key> key_;
-  PageDigest of_zeros_;
+  PageDigest zero_page_digest_;
 };
 
 }  // namespace dwcp

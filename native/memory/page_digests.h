@@ -1,4 +1,5 @@
-// The last recorded digest of each page of a region. A page without one has the value kNeverLanded.
+// The last recorded digest of each page of a region. A page without one has the value
+// kNeverWritten.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -12,7 +13,7 @@ namespace dwcp {
 class PageDigests {
  public:
   PageDigests(uint64_t page_count, const PageDigester& digester)
-      : table_(std::make_shared<Table>(page_count, digester.of_zeros())) {}
+      : table_(std::make_shared<Table>(page_count, digester.zero_page_digest())) {}
   PageDigests(PageDigests&&) = default;
   PageDigests& operator=(PageDigests&&) = default;
   // The same table rather than a copy, for a reader that outlives the writer. With `is_final`,
@@ -23,12 +24,12 @@ class PageDigests {
   }
   PageDigest operator[](uint64_t page) const {
     const PageDigest inverted = table_->inverted[page];
-    return inverted == 0 && WasZeros(page) ? table_->of_zeros : ~inverted;
+    return inverted == 0 && WasZeros(page) ? table_->zero_page_digest : ~inverted;
   }
   void Set(uint64_t page, PageDigest digest) {
     if (table_->is_final.load(std::memory_order_relaxed)) return;
-    if (digest == table_->of_zeros || digest == kNeverLanded) {
-      if (WasZeros(page) != (digest != kNeverLanded)) {
+    if (digest == table_->zero_page_digest || digest == kNeverWritten) {
+      if (WasZeros(page) != (digest != kNeverWritten)) {
         __atomic_fetch_xor(&table_->zeros[page / 64], BitOf(page), __ATOMIC_RELAXED);
       }
       table_->inverted.Reset(page);
@@ -39,15 +40,15 @@ class PageDigests {
   uint64_t size() const { return table_->inverted.size(); }
 
  private:
-  static_assert(kNeverLanded == ~PageDigest{0},
+  static_assert(kNeverWritten == ~PageDigest{0},
                 "an all-zero table must mean that no page has a digest");
   struct Table {
-    Table(uint64_t page_count, PageDigest of_zeros)
-        : inverted(page_count), zeros(page_count / 64 + 1), of_zeros(of_zeros) {}
+    Table(uint64_t page_count, PageDigest zero_page_digest)
+        : inverted(page_count), zeros(page_count / 64 + 1), zero_page_digest(zero_page_digest) {}
     PageTable<PageDigest> inverted;
     // A bit for each page of zeros, which needs no entry in `inverted`. An entry overrides its bit.
     PageTable<uint64_t> zeros;
-    const PageDigest of_zeros;
+    const PageDigest zero_page_digest;
     std::atomic<bool> is_final{false};
   };
   PageDigests(const PageDigests&) = default;

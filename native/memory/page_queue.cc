@@ -25,10 +25,10 @@ bool PageQueue::Await(bool is_met) {
 }
 
 void PageQueue::WakeReader() {
-  if (std::exchange(reader_waits_, false)) reader_bell_.Ring();
+  if (std::exchange(reader_waits_, false)) reader_wakeup_.Signal();
 }
 
-bool PageQueue::HasRoom() {
+bool PageQueue::HasCapacity() {
   std::lock_guard<std::mutex> lock(mutex_);
   return Await(waiting_buffers_ < waiting_buffers_max_ && waiting_.size() < kWaitingPagesMax &&
                kept_.size() < kKeptBuffersMax);
@@ -45,7 +45,7 @@ void PageQueue::Push(const std::vector<Page>& pages, Buffer* buffer) {
     waiting_.push_back(page.number);
   }
   last_sequence_.reset();
-  if (std::exchange(sender_waits_, false)) sender_bell_.Ring();
+  if (std::exchange(sender_waits_, false)) sender_wakeup_.Signal();
   if (std::none_of(pages.begin(), pages.end(), [](const Page& page) { return page.bytes; })) return;
   kept_.push_back(std::move(*buffer));
   waiting_buffers_++;

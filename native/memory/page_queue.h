@@ -12,9 +12,9 @@
 #include <optional>
 #include <vector>
 
-#include "memory/bell.h"
 #include "memory/page_set.h"
 #include "memory/page_table.h"
+#include "memory/wakeup.h"
 
 namespace dwcp {
 
@@ -30,18 +30,18 @@ class PageQueue {
   explicit PageQueue(uint64_t page_count) : page_count_(page_count), bytes_of_(page_count) {}
   uint64_t page_count() const { return page_count_; }
 
-  // The reading thread calls these. After an answer of "not yet", `reader_bell` rings when it may
+  // The reading thread calls these. After an answer of "not yet", `reader_wakeup` fires when it may
   // have changed.
-  bool HasRoom();
+  bool HasCapacity();
   // Queues pages that lie in `*buffer`. If it has to keep that buffer, it leaves another there.
   void Push(const std::vector<Page>& pages, Buffer* buffer);
   bool IsAcknowledged();
   // The last chunk's sequence number, once every page is in a chunk.
   std::optional<uint64_t> LastSequence();
-  const Bell& reader_bell() const { return reader_bell_; }
+  const Wakeup& reader_wakeup() const { return reader_wakeup_; }
 
   // The sender calls these. It gives `last_sequence` once every earlier page is in a chunk, and
-  // until then gets only a full batch. If there is none even then, `sender_bell` rings when there
+  // until then gets only a full batch. If there is none even then, `sender_wakeup` fires when there
   // is.
   std::optional<PageSet> Take(std::optional<uint64_t> last_sequence);
   // Frees the oldest batches.
@@ -49,16 +49,16 @@ class PageQueue {
   // The newest version of a page that was taken and is not acknowledged. Needs no lock.
   const uint8_t* page(uint64_t number) const;
   uint64_t waiting_pages();
-  const Bell& sender_bell() const { return sender_bell_; }
+  const Wakeup& sender_wakeup() const { return sender_wakeup_; }
 
  private:
-  // Returns `is_met`, and otherwise arranges for the reader's bell to ring.
+  // Returns `is_met`, and otherwise arranges for the reader's wakeup to be signalled.
   bool Await(bool is_met);
   void WakeReader();
   void AdaptWaitingLimit();
 
   const uint64_t page_count_;
-  Bell reader_bell_, sender_bell_;
+  Wakeup reader_wakeup_, sender_wakeup_;
   PageTable<const uint8_t*> bytes_of_;  // accessed atomically
 
   std::mutex mutex_;  // guards the fields below

@@ -4,7 +4,7 @@
 
 namespace dwcp {
 
-void PageSet::Cover(uint64_t block) {
+void PageSet::GrowToBlock(uint64_t block) {
   if (blocks_.empty()) first_block_ = block;
   if (block < first_block_) {
     blocks_.insert(blocks_.begin(), first_block_ - block, Block());
@@ -14,15 +14,15 @@ void PageSet::Cover(uint64_t block) {
 }
 
 uint64_t* PageSet::Make(uint64_t block) {
-  Cover(block);
+  GrowToBlock(block);
   Block& words = blocks_[block - first_block_];
   if (words.empty()) words.resize(kBlockWords);
   return words.data();
 }
 
 void PageSet::ShareBetweenThreads() {
-  Cover(0);
-  Cover(page_count_ / kBlockPages);
+  GrowToBlock(0);
+  GrowToBlock(page_count_ / kBlockPages);
 }
 
 void PageSet::AddRange(uint64_t first, uint64_t count) {
@@ -63,10 +63,10 @@ uint64_t PageSet::Size() const {
   return size;
 }
 
-uint64_t PageSet::Seek(uint64_t from, uint64_t end, bool is_in) const {
-  if (is_in) from = std::max(from, first_block_ * kBlockPages);
-  const uint64_t last = is_in ? std::min(end, end_block() * kBlockPages) : end;
-  const uint64_t flipped = is_in ? 0 : ~uint64_t{0};
+uint64_t PageSet::Seek(uint64_t from, uint64_t end, bool is_member) const {
+  if (is_member) from = std::max(from, first_block_ * kBlockPages);
+  const uint64_t last = is_member ? std::min(end, end_block() * kBlockPages) : end;
+  const uint64_t flipped = is_member ? 0 : ~uint64_t{0};
   while (from < last) {
     const uint64_t start = from - from % kBlockPages;
     if (const uint64_t* words = Find(from / kBlockPages)) {
@@ -75,7 +75,7 @@ uint64_t PageSet::Seek(uint64_t from, uint64_t end, bool is_in) const {
       uint64_t word = (words[index] ^ flipped) & ~(BitOf(from) - 1);
       while (word == 0 && ++index < word_count) word = words[index] ^ flipped;
       if (word != 0) return std::min<uint64_t>(end, start + index * 64 + __builtin_ctzll(word));
-    } else if (!is_in) {
+    } else if (!is_member) {
       return from;
     }
     from = start + kBlockPages;

@@ -59,10 +59,10 @@ class PageSet {
     const uint64_t index = block - first_block_;
     return index < blocks_.size() && !blocks_[index].empty() ? blocks_[index].data() : nullptr;
   }
-  uint64_t Seek(uint64_t from, uint64_t end, bool is_in) const;
+  uint64_t Seek(uint64_t from, uint64_t end, bool is_member) const;
   uint64_t* Make(uint64_t block);
   // Extends `blocks_` to have a place for this block.
-  void Cover(uint64_t block);
+  void GrowToBlock(uint64_t block);
 
   uint64_t page_count_;
   uint64_t first_block_ = 0;  // the number of the first of `blocks_`

@@ -84,7 +84,7 @@ class Region {
  private:
   Region(int fd, uint8_t* data, uint64_t size_bytes)
       : fd_(fd), data_(data), size_bytes_(size_bytes) {}
-  void Note(int error);
+  void RecordError(int error);
 
   int fd_;
   uint8_t* data_;

@@ -7,23 +7,23 @@
 namespace dwcp {
 
 void Region::Read(uint64_t page, uint8_t* to) {
-  if (!mapped()) return Note(file_->Read(page, to));
+  if (!mapped()) return RecordError(file_->Read(page, to));
   std::memcpy(to, this->page(page), kPageBytes);
 }
 
 void Region::Write(uint64_t first, uint64_t count, const uint8_t* bytes) {
-  if (!mapped()) return Note(file_->Write(first, count, bytes));
+  if (!mapped()) return RecordError(file_->Write(first, count, bytes));
   for (uint64_t i = 0; i < count; i++) CopyPage(page(first + i), bytes + i * kPageBytes);
 }
 
 void Region::Clear(uint64_t first, uint64_t count) {
-  if (!mapped()) return Note(file_->Clear(first, count));
+  if (!mapped()) return RecordError(file_->Clear(first, count));
   for (uint64_t index = first; index < first + count; index++) {
     if (!IsZeroPage(page(index))) std::memset(page(index), 0, kPageBytes);
   }
 }
 
-void Region::Note(int error) {
+void Region::RecordError(int error) {
   int none = 0;
   if (error != 0) error_.compare_exchange_strong(none, error);
 }

@@ -52,7 +52,7 @@ ssize_t Peer::Read(uint8_t* bytes, size_t count) {
 }
 
 Relay::Relay(Notify notify) : notify_(std::move(notify)) {
-  if (bell_.fd() < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
+  if (wakeup_.fd() < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
 }
 
 Relay::~Relay() = default;
@@ -67,7 +67,7 @@ void Relay::Stop() {
   if (thread_.joinable()) thread_.join();
 }
 
-void Relay::Wake() { bell_.Ring(); }
+void Relay::Wake() { wakeup_.Signal(); }
 
 void Relay::Emit(const char* type, std::string message) {
   bool first;
@@ -109,10 +109,10 @@ void Relay::Run() {
   std::vector<pollfd> fds;
   while (!stopping_) {
     fds.clear();
-    fds.push_back({bell_.fd(), POLLIN, 0});
+    fds.push_back({wakeup_.fd(), POLLIN, 0});
     Prepare(&fds);
     if (poll(fds.data(), fds.size(), WaitMs()) < 0) continue;
-    if (fds.front().revents != 0) bell_.Silence();
+    if (fds.front().revents != 0) wakeup_.Reset();
     if (!stopping_) Turn(fds);
   }
 }

@@ -11,7 +11,7 @@
 #include <thread>
 #include <vector>
 
-#include "memory/bell.h"
+#include "memory/wakeup.h"
 
 namespace dwcp::qemu {
 
@@ -82,7 +82,7 @@ class Relay {
   void Run();
 
   Notify notify_;
-  Bell bell_;
+  Wakeup wakeup_;
   std::atomic<bool> stopping_{false};
   std::thread thread_;
   std::mutex event_mutex_;

@@ -79,7 +79,7 @@ void Source::AwaitCarried() {
 
 bool Source::MayRead() {
   if (!qemu_.open() || qemu_ended_ || control_.full() || !reading_) return false;
-  if (mode_ == Mode::kPages) return queue_->HasRoom();
+  if (mode_ == Mode::kPages) return queue_->HasCapacity();
   return mode_ != Mode::kAwaitsChunks && mode_ != Mode::kFailed;
 }
 
@@ -90,7 +90,7 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
   }
   if (mode_ == Mode::kAwaitsChunks) EndRam();
   if (qemu_ended_ && mode_ != Mode::kAwaitsChunks) control_.EndAfterQueue();
-  if (queue_ != nullptr) wanted->push_back({queue_->reader_bell().fd(), POLLIN, 0});
+  if (queue_ != nullptr) wanted->push_back({queue_->reader_wakeup().fd(), POLLIN, 0});
   if (control_.open() && !control_.Flush()) {
     control_.Close();
     qemu_.Close();
@@ -114,8 +114,8 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
 void Source::Turn(const std::vector<pollfd>& ready) {
   lets_qemu_write_ = false;
   if (EventsOf(ready, listen_fd_) != 0) Accept();
-  if (queue_ != nullptr && EventsOf(ready, queue_->reader_bell().fd()) != 0) {
-    queue_->reader_bell().Silence();
+  if (queue_ != nullptr && EventsOf(ready, queue_->reader_wakeup().fd()) != 0) {
+    queue_->reader_wakeup().Reset();
   }
   const short control = EventsOf(ready, control_.fd());
   if ((control & (POLLIN | POLLHUP | POLLERR)) != 0 && qemu_.open()) {
@@ -243,7 +243,7 @@ void Source::Decide() {
   if (pages == 0 || pages > (is_staged() ? choice_.staging_bytes / kPageBytes : kLayoutPagesMax))
     return PassThrough("the VM's RAM blocks are too small or too large");
   auto queue = std::make_shared<PageQueue>(pages);
-  if (queue->reader_bell().fd() < 0 || queue->sender_bell().fd() < 0)
+  if (queue->reader_wakeup().fd() < 0 || queue->sender_wakeup().fd() < 0)
     return PassThrough("the agent is out of file descriptors");
   mode_ = Mode::kPages;
   if (!is_staged()) FrameWritten();

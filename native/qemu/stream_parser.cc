@@ -14,7 +14,7 @@ constexpr uint32_t kCompressedBytesMax = 2 * kTargetPageBytes;
 
 }  // namespace
 
-size_t StreamParser::Become(State state, Token& token, const FieldReader& in) {
+size_t StreamParser::EnterState(State state, Token& token, const FieldReader& in) {
   if (!in.complete()) return 0;
   state_ = state;
   return Emit(token, in.used());
@@ -42,7 +42,7 @@ size_t StreamParser::Read(const uint8_t* bytes, size_t count) {
       token.kind = TokenKind::kUuid;
       in.Take(16);
       token.text = std::string(bytes, bytes + in.used());
-      return Become(State::kSubsection, token, in);
+      return EnterState(State::kSubsection, token, in);
     }
     case State::kSection:
       break;
@@ -68,7 +68,7 @@ size_t StreamParser::ReadHeader(FieldReader* in) {
     return BecomeOpaque("the data does not begin with QEMU's migration header");
   if (token.value != kFileVersion)
     return BecomeOpaque("the migration stream has an unsupported version");
-  return Become(State::kConfiguration, token, *in);
+  return EnterState(State::kConfiguration, token, *in);
 }
 
 size_t StreamParser::ReadConfiguration(FieldReader* in) {
@@ -80,7 +80,7 @@ size_t StreamParser::ReadConfiguration(FieldReader* in) {
   Token token;
   token.kind = TokenKind::kConfiguration;
   token.text = in->Text(length);
-  return Become(State::kSubsection, token, *in);
+  return EnterState(State::kSubsection, token, *in);
 }
 
 size_t StreamParser::ReadSubsection(FieldReader* in) {
@@ -90,11 +90,12 @@ size_t StreamParser::ReadSubsection(FieldReader* in) {
   token.text = in->Str8();
   token.value = in->Be32();
   if (!in->complete()) return 0;
-  if (token.text == "configuration/target-page-bits") return Become(State::kPageBits, token, *in);
+  if (token.text == "configuration/target-page-bits")
+    return EnterState(State::kPageBits, token, *in);
   if (token.text == "configuration/capabilities") {
-    return Become(State::kCapabilityCount, token, *in);
+    return EnterState(State::kCapabilityCount, token, *in);
   }
-  if (token.text == "configuration/uuid") return Become(State::kUuid, token, *in);
+  if (token.text == "configuration/uuid") return EnterState(State::kUuid, token, *in);
   return BecomeOpaque("the migration stream has an unknown configuration subsection");
 }
 
@@ -104,7 +105,7 @@ size_t StreamParser::ReadPageBits(FieldReader* in) {
   token.value = in->Be32();
   if (in->complete() && token.value != kPageBits)
     return BecomeOpaque("the VM's page size is not 4 KiB");
-  return Become(State::kSubsection, token, *in);
+  return EnterState(State::kSubsection, token, *in);
 }
 
 size_t StreamParser::ReadCapabilityCount(FieldReader* in) {
@@ -115,7 +116,7 @@ size_t StreamParser::ReadCapabilityCount(FieldReader* in) {
   if (token.value > kCapabilitiesMax)
     return BecomeOpaque("the migration stream lists too many capabilities");
   capabilities_left_ = static_cast<uint32_t>(token.value);
-  return Become(capabilities_left_ == 0 ? State::kSubsection : State::kCapability, token, *in);
+  return EnterState(capabilities_left_ == 0 ? State::kSubsection : State::kCapability, token, *in);
 }
 
 size_t StreamParser::ReadCapability(FieldReader* in) {
@@ -130,7 +131,7 @@ size_t StreamParser::ReadCapability(FieldReader* in) {
     return BecomeOpaque("the migration stream uses an unsupported capability");
   }
   capabilities_left_--;
-  return Become(capabilities_left_ == 0 ? State::kSubsection : State::kCapability, token, *in);
+  return EnterState(capabilities_left_ == 0 ? State::kSubsection : State::kCapability, token, *in);
 }
 
 size_t StreamParser::ReadSection(FieldReader* in) {
@@ -164,7 +165,7 @@ size_t StreamParser::ReadCommand(FieldReader* in) {
   if (!known)
     return BecomeOpaque(
         "the migration stream has an unsupported command, such as one for post-copy");
-  return Become(State::kSection, token, *in);
+  return EnterState(State::kSection, token, *in);
 }
 
 size_t StreamParser::ReadSectionStart(FieldReader* in) {
@@ -180,7 +181,7 @@ size_t StreamParser::ReadSectionStart(FieldReader* in) {
     return BecomeOpaque("the migration stream has a non-RAM section of unknown length");
   ram_started_ = true;
   ram_section_ = token.section;
-  return Become(State::kRecord, token, *in);
+  return EnterState(State::kRecord, token, *in);
 }
 
 size_t StreamParser::ReadSectionRest(FieldReader* in, TokenKind kind) {
@@ -192,7 +193,7 @@ size_t StreamParser::ReadSectionRest(FieldReader* in, TokenKind kind) {
     return BecomeOpaque("the migration stream continues a section that is not open");
   }
   ram_ending_ = kind == TokenKind::kSectionEnd;
-  return Become(State::kRecord, token, *in);
+  return EnterState(State::kRecord, token, *in);
 }
 
 size_t StreamParser::ReadRecord(FieldReader* in) {
@@ -206,7 +207,7 @@ size_t StreamParser::ReadRecord(FieldReader* in) {
     Token token;
     const bool ends = flags == kFlagEndOfRecords;
     token.kind = ends ? TokenKind::kEndOfRecords : TokenKind::kMultifdFlush;
-    return Become(ends ? State::kFooter : State::kRecord, token, *in);
+    return EnterState(ends ? State::kFooter : State::kRecord, token, *in);
   }
   return ReadPageRecord(flags, offset, in);
 }
@@ -220,7 +221,7 @@ size_t StreamParser::ReadRamSize(uint64_t total, FieldReader* in) {
   Token token;
   token.kind = TokenKind::kRamSize;
   token.value = total;
-  return Become(State::kBlock, token, *in);
+  return EnterState(State::kBlock, token, *in);
 }
 
 size_t StreamParser::ReadBlock(FieldReader* in) {
@@ -239,15 +240,15 @@ size_t StreamParser::ReadBlock(FieldReader* in) {
     return BecomeOpaque("a RAM block has an invalid size, or there are too many blocks");
   blocks_.push_back({token.text, token.value});
   unlisted_bytes_ -= token.value;
-  if (shares_memory_) return Become(State::kGuestAddress, token, *in);
-  return Become(unlisted_bytes_ == 0 ? State::kRecord : State::kBlock, token, *in);
+  if (shares_memory_) return EnterState(State::kGuestAddress, token, *in);
+  return EnterState(unlisted_bytes_ == 0 ? State::kRecord : State::kBlock, token, *in);
 }
 
 size_t StreamParser::ReadGuestAddress(FieldReader* in) {
   Token token;
   token.kind = TokenKind::kGuestAddress;
   token.value = in->Be64();
-  return Become(unlisted_bytes_ == 0 ? State::kRecord : State::kBlock, token, *in);
+  return EnterState(unlisted_bytes_ == 0 ? State::kRecord : State::kBlock, token, *in);
 }
 
 size_t StreamParser::ReadPageRecord(uint32_t flags, uint64_t offset, FieldReader* in) {
@@ -269,10 +270,10 @@ size_t StreamParser::ReadPageRecord(uint32_t flags, uint64_t offset, FieldReader
     default:
       return BecomeOpaque("the RAM section has an unknown record type");
   }
-  token.named = (flags & kFlagContinue) == 0;
+  token.names_block = (flags & kFlagContinue) == 0;
   token.offset = offset;
   int block = current_block_;
-  if (token.named) {
+  if (token.names_block) {
     const std::string name = in->Str8();
     if (!in->complete()) return 0;
     block = -1;
@@ -301,7 +302,7 @@ size_t StreamParser::ReadPageRecord(uint32_t flags, uint64_t offset, FieldReader
   }
   if (!in->complete()) return 0;
   current_block_ = block;
-  return Become(State::kRecord, token, *in);
+  return EnterState(State::kRecord, token, *in);
 }
 
 size_t StreamParser::ReadFooter(FieldReader* in) {
@@ -314,7 +315,7 @@ size_t StreamParser::ReadFooter(FieldReader* in) {
     return BecomeOpaque("the RAM section has an invalid footer");
   }
   ram_ended_ = ram_ending_;
-  return Become(State::kSection, token, *in);
+  return EnterState(State::kSection, token, *in);
 }
 
 }  // namespace dwcp::qemu

@@ -64,7 +64,7 @@ class StreamParser final : public TokenReader {
   size_t ReadBlock(FieldReader* in);
   size_t ReadGuestAddress(FieldReader* in);
   size_t ReadFooter(FieldReader* in);
-  size_t Become(State state, Token& token, const FieldReader& in);
+  size_t EnterState(State state, Token& token, const FieldReader& in);
 
   State state_ = State::kHeader;
   uint32_t capabilities_left_ = 0;

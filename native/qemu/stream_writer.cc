@@ -86,8 +86,8 @@ void StreamWriter::Section(uint8_t type, const Token& token) {
 }
 
 void StreamWriter::PageRecord(uint32_t flag, const Token& token) {
-  out_.Be64(token.offset | flag | (token.named ? 0 : kFlagContinue));
-  if (token.named) out_.Str8(block_names_[token.block]);
+  out_.Be64(token.offset | flag | (token.names_block ? 0 : kFlagContinue));
+  if (token.names_block) out_.Str8(block_names_[token.block]);
 }
 
 void StreamWriter::MultifdPacket(const Token& token) {

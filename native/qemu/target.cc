@@ -52,7 +52,7 @@ Target::Target(Notify notify, const TargetOptions& options)
 
 Target::~Target() {
   Stop();
-  SealRam();
+  StopRamWrites();
   if (listen_fd_ >= 0) {
     close(listen_fd_);
     unlink(listen_path_.c_str());
@@ -97,7 +97,7 @@ void Target::TakeReplacement(bool begins) {
 }
 
 void Target::Finish() {
-  is_finished_ = SealRam();
+  is_finished_ = StopRamWrites();
   Wake();
 }
 
@@ -106,9 +106,9 @@ TargetState Target::state() {
   return state_;
 }
 
-bool Target::SealRam() {
+bool Target::StopRamWrites() {
   const std::shared_ptr<ProcessRam> ram = state().ram;
-  return ram != nullptr && ram->Seal();
+  return ram != nullptr && ram->StopWrites();
 }
 
 bool Target::MayReadControl() {
@@ -285,7 +285,7 @@ void Target::EndRam(const uint8_t* bytes, size_t count) {
 void Target::QemuGone() {
   qemu_.Close();
   // Its process id may be reused.
-  SealRam();
+  StopRamWrites();
   if (mode_ != Mode::kUndecided && mode_ != Mode::kControl && mode_ != Mode::kFinding) {
     // Forward QEMU's last bytes to the source before closing the connection to the source.
     control_.EndAfterQueue();

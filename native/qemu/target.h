@@ -76,7 +76,7 @@ class Target final : public Relay {
   void EndRam(const uint8_t* bytes, size_t count);
   void QemuGone();
   void TakeReplacement(bool begins);
-  bool SealRam();
+  bool StopRamWrites();
   void Fail(const char* event, const std::string& message);
 
   const std::string listen_path_;

@@ -24,10 +24,10 @@ enum class TokenKind : uint8_t {
   kRamSize,        // value: the total size of all blocks
   kRamBlock,       // text: its name; value: its size; block: its index
   kGuestAddress,   // value: the previous block's guest address (with x-ignore-shared)
-  kZero,           // block, offset, named, fill: a page that has this byte everywhere
-  kPage,           // block, offset, named; the page follows
-  kXbzrle,         // block, offset, named; the delta follows
-  kCompressed,     // block, offset, named; zlib follows
+  kZero,           // block, offset, names_block, fill: a page that has this byte everywhere
+  kPage,           // block, offset, names_block; the page follows
+  kXbzrle,         // block, offset, names_block; the delta follows
+  kCompressed,     // block, offset, names_block; zlib follows
   kEndOfRecords,
   kMultifdFlush,
   kMultifdHello,  // value: the channel; text: uuid and unused bytes
@@ -45,8 +45,8 @@ struct Token {
   uint32_t instance = 0;
   uint32_t version = 0;
   uint32_t block = 0;
-  uint64_t offset = 0;  // of a page in its block
-  bool named = false;   // the record repeats its block's name
+  uint64_t offset = 0;       // of a page in its block
+  bool names_block = false;  // the record repeats its block's name
   uint8_t fill = 0;
   uint32_t flags = 0;
   uint32_t pages_allocated = 0;

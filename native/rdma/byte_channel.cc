@@ -60,7 +60,7 @@ std::unique_ptr<ByteChannel> ByteChannel::Create(std::shared_ptr<Connection> con
   self.connection_ = connection;
   self.domain_ = ProtectionDomain::Of(connection, limits.group, why);
   if (self.domain_ == nullptr) return nullptr;
-  // The queue has room for a completion of every send and every receive.
+  // The queue has space for a completion of every send and every receive.
   const int entries = static_cast<int>(limits.sends + limits.receives);
   self.completions_ = CompletionQueue::Create(self.domain_, entries, why);
   if (self.completions_ == nullptr) return nullptr;
@@ -118,16 +118,16 @@ void ByteChannel::Break(const std::string& why) {
 }
 
 // How much of `bytes` may be posted now.
-size_t ByteChannel::RoomFor(size_t bytes) const {
+size_t ByteChannel::WritableBytesFor(size_t bytes) const {
   // The last two entries of the send queue are reserved for credits.
   if (!open_ || broken() || outstanding() + 2 >= limits_.sends) return 0;
-  const size_t room = std::min<size_t>(writer_.Room(), kMessageBytesMax);
-  if (room >= bytes) return bytes;
-  // Only part of the data fits. If that part is small, wait for more room instead, unless it is
+  const size_t writable_bytes = std::min<size_t>(writer_.WritableBytes(), kMessageBytesMax);
+  if (writable_bytes >= bytes) return bytes;
+  // Only part of the data fits. If that part is small, wait for more space instead, unless it is
   // small only because the ring buffer wraps around there.
-  const bool is_end = writer_.offset() + room == peer_.ring_bytes;
+  const bool is_end = writer_.offset() + writable_bytes == peer_.ring_bytes;
   const size_t least = std::min<size_t>(kMessageBytesMin, peer_.ring_bytes / 4);
-  return room >= least || is_end ? room : 0;
+  return writable_bytes >= least || is_end ? writable_bytes : 0;
 }
 
 void ByteChannel::Append(const Piece* pieces, int count, size_t bytes) {
@@ -151,7 +151,7 @@ void ByteChannel::Append(const Piece* pieces, int count, size_t bytes) {
   if (pending_ > 0) requests_[pending_ - 1].next = &request;
   pending_++;
   posted_++;
-  writer_.Wrote(bytes);
+  writer_.RecordWrite(bytes);
   counters_.written_bytes += bytes;
 }
 
@@ -159,7 +159,7 @@ size_t ByteChannel::Post(const Piece* pieces, int count) {
   size_t wanted = 0;
   for (int i = 0; i < count; i++) wanted += pieces[i].bytes;
   if (pending_ == kBatch && !Flush()) return 0;
-  const size_t bytes = RoomFor(wanted);
+  const size_t bytes = WritableBytesFor(wanted);
   if (bytes > 0) Append(pieces, count, bytes);
   return bytes;
 }
@@ -172,7 +172,8 @@ size_t ByteChannel::PostCopy(const uint8_t* bytes, size_t count) {
       std::min<size_t>(kBounceBytes - (bounce_written_ - bounce_freed_), kBounceBytes - offset);
   // Copy only a small part of the bounce buffer per work request. A batch of requests then
   // completes, and frees its space, before the buffer is full.
-  const size_t taken = RoomFor(std::min({count, free, size_t{kBounceBytes / (2 * kBatch)}}));
+  const size_t taken =
+      WritableBytesFor(std::min({count, free, size_t{kBounceBytes / (2 * kBatch)}}));
   if (taken == 0) return 0;
   std::memcpy(bounce_.get() + offset, bytes, taken);
   bounce_written_ += taken;
@@ -183,7 +184,7 @@ size_t ByteChannel::PostCopy(const uint8_t* bytes, size_t count) {
   return taken;
 }
 
-bool ByteChannel::PostDirect(const Piece& piece, uint64_t address, uint32_t key) {
+bool ByteChannel::PostZeroCopy(const Piece& piece, uint64_t address, uint32_t key) {
   if (pending_ == kBatch && !Flush()) return false;
   if (!open_ || broken() || outstanding() + 2 >= limits_.sends) return false;
   ibv_send_wr& request = requests_[pending_];
@@ -199,8 +200,8 @@ bool ByteChannel::PostDirect(const Piece& piece, uint64_t address, uint32_t key)
   if (pending_ > 0) requests_[pending_ - 1].next = &request;
   pending_++;
   posted_++;
-  counters_.direct_requests++;
-  counters_.direct_bytes += piece.bytes;
+  counters_.zero_copy_requests++;
+  counters_.zero_copy_bytes += piece.bytes;
   return true;
 }
 
@@ -254,7 +255,7 @@ bool ByteChannel::OnArrival(const ibv_wc& completion) {
   if (completion.opcode != IBV_WC_RECV || completion.byte_len != sizeof(RingCredit)) return false;
   RingCredit credit;
   std::memcpy(&credit, slots_.get() + slot * kSlotBytes, sizeof credit);
-  return writer_.Hear(credit);
+  return writer_.ApplyCredit(credit);
 }
 
 void ByteChannel::OnCompletion(const ibv_wc& completion) {
@@ -299,7 +300,7 @@ bool ByteChannel::Poll() {
 void ByteChannel::Credit() {
   if (!open_ || !reader_.OwesCredit() || !writer_.MayCredit()) return;
   if (outstanding() >= limits_.sends || !Flush()) return;
-  const RingCredit credit = reader_.Tell();
+  const RingCredit credit = reader_.MakeCredit();
   ibv_sge piece = {reinterpret_cast<uint64_t>(&credit), sizeof credit, 0};
   ibv_send_wr request{};
   request.wr_id = posted_++;
@@ -327,7 +328,7 @@ size_t ByteChannel::Read(const iovec* parts, int count) {
     while (left > 0 && reader_.readable() > 0) {
       const size_t part = std::min<size_t>(left, reader_.contiguous());
       std::memcpy(out, ring_.get() + reader_.offset(), part);
-      reader_.Took(part);
+      reader_.RecordRead(part);
       out += part;
       left -= part;
       copied += part;

@@ -32,9 +32,9 @@ struct ByteChannelCounters {
   uint64_t arrivals = 0;       // completions of receives
   uint64_t polls = 0;
   uint64_t written_bytes = 0;
-  uint64_t copied_bytes = 0;                       // the part written through the bounce buffer
-  uint64_t direct_requests = 0, direct_bytes = 0;  // writes that bypassed the ring
-  uint64_t flushed = 0;                            // work requests that were flushed with an error
+  uint64_t copied_bytes = 0;  // the part written through the bounce buffer
+  uint64_t zero_copy_requests = 0, zero_copy_bytes = 0;  // writes that bypassed the ring
+  uint64_t flushed = 0;  // work requests that were flushed with an error
 };
 
 class ByteChannel {
@@ -69,7 +69,7 @@ class ByteChannel {
   size_t PostCopy(const uint8_t* bytes, size_t count);
   // Queues a write into memory that the peer granted under `key`, bypassing the ring. The peer gets
   // no notice, but later posts arrive after it. Returns false if the send queue is full.
-  bool PostDirect(const Piece& piece, uint64_t address, uint32_t key);
+  bool PostZeroCopy(const Piece& piece, uint64_t address, uint32_t key);
   // Posts the queued work requests. Without `wants_completion` they may be unsignalled, and then
   // complete only with a later batch. Returns false if the channel is broken.
   bool Flush(bool wants_completion = false);
@@ -106,7 +106,7 @@ class ByteChannel {
   using Mapping = std::unique_ptr<uint8_t, Unmap>;
   static Mapping Map(size_t bytes);
   bool MapRing(std::string* why);
-  size_t RoomFor(size_t bytes) const;
+  size_t WritableBytesFor(size_t bytes) const;
   void Append(const Piece* pieces, int count, size_t bytes);
   uint64_t outstanding() const { return posted_ - completed_; }
   bool OnArrival(const ibv_wc& completion);

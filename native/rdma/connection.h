@@ -63,7 +63,7 @@ class Connection {
   rdma_cm_id* id() const { return id_; }
   void* owner() const { return owner_; }
   // Later events of this connection have no owner.
-  void Disown() { owner_ = nullptr; }
+  void ClearOwner() { owner_ = nullptr; }
   // Null until the address was resolved, or for a listener of every address.
   ibv_context* device() const { return id_->verbs; }
 

@@ -13,8 +13,8 @@ std::string WhyRefused(size_t bytes, int error_number) {
   const std::string what = "cannot register " + std::to_string(bytes / 1024) + " KiB: ";
   rlimit limit{};
   getrlimit(RLIMIT_MEMLOCK, &limit);
-  const bool is_locked_out = error_number == ENOMEM && limit.rlim_cur != RLIM_INFINITY;
-  if (!is_locked_out) return what + std::strerror(error_number);
+  const bool is_over_memlock_limit = error_number == ENOMEM && limit.rlim_cur != RLIM_INFINITY;
+  if (!is_over_memlock_limit) return what + std::strerror(error_number);
   return what + "this process may lock " + std::to_string(limit.rlim_cur / 1024) +
          " KiB (RLIMIT_MEMLOCK); raise it by ulimit -l unlimited or LimitMEMLOCK=infinity";
 }

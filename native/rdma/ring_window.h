@@ -20,7 +20,7 @@ class RingWriter {
     receives_ = receives_max_ = peer.receives;
   }
   // The largest contiguous write that may be posted now.
-  uint64_t Room() const {
+  uint64_t WritableBytes() const {
     if (receives_ - messages_ <= kReserved) return 0;
     const uint64_t left = ring_bytes_ - (written_ - taken_);
     return std::min(left, ring_bytes_ - offset());
@@ -29,13 +29,13 @@ class RingWriter {
   uint64_t offset() const { return ring_bytes_ == 0 ? 0 : written_ % ring_bytes_; }
   uint64_t written() const { return written_; }
   uint64_t untaken() const { return written_ - taken_; }
-  void Wrote(uint64_t bytes) {
+  void RecordWrite(uint64_t bytes) {
     written_ += bytes;
     messages_++;
   }
   void Credited() { messages_++; }
   // Applies a flow-control credit from the peer. Returns false if its values are impossible.
-  bool Hear(const RingCredit& credit) {
+  bool ApplyCredit(const RingCredit& credit) {
     if (credit.magic != RingCredit::kMagic) return false;
     if (credit.taken_bytes < taken_ || credit.taken_bytes > written_) return false;
     if (credit.receives < receives_ || credit.receives > messages_ + receives_max_) return false;
@@ -58,7 +58,7 @@ class RingReader {
  public:
   void Open(uint32_t ring_bytes, uint32_t receives) {
     ring_bytes_ = ring_bytes;
-    receives_ = posted_ = told_posted_ = receives;
+    receives_ = posted_ = credited_posted_ = receives;
   }
   // Records a write of `bytes` at `position` (its immediate value). Returns false if it is invalid.
   bool Arrived(uint64_t bytes, uint32_t position) {
@@ -72,16 +72,17 @@ class RingReader {
   // The readable bytes at offset(), up to the ring's end.
   uint64_t contiguous() const { return std::min(readable(), ring_bytes_ - offset()); }
   uint64_t offset() const { return taken_ % ring_bytes_; }
-  void Took(uint64_t bytes) { taken_ += bytes; }
+  void RecordRead(uint64_t bytes) { taken_ += bytes; }
   void Posted(uint64_t receives) { posted_ += receives; }
   // Whether to send the writer a flow-control credit. One is due once a quarter of the ring was
   // read, or a quarter of the receive requests were reposted, so that the writer never stalls.
   bool OwesCredit() const {
-    return (taken_ - told_taken_) * 4 >= ring_bytes_ || (posted_ - told_posted_) * 4 >= receives_;
+    return (taken_ - credited_taken_) * 4 >= ring_bytes_ ||
+           (posted_ - credited_posted_) * 4 >= receives_;
   }
-  RingCredit Tell() {
-    told_taken_ = taken_;
-    told_posted_ = posted_;
+  RingCredit MakeCredit() {
+    credited_taken_ = taken_;
+    credited_posted_ = posted_;
     RingCredit credit;
     credit.taken_bytes = taken_;
     credit.receives = posted_;
@@ -92,8 +93,8 @@ class RingReader {
   uint64_t ring_bytes_ = 1;
   uint64_t receives_ = 0;
   uint64_t arrived_ = 0;
-  uint64_t taken_ = 0, told_taken_ = 0;
-  uint64_t posted_ = 0, told_posted_ = 0;
+  uint64_t taken_ = 0, credited_taken_ = 0;
+  uint64_t posted_ = 0, credited_posted_ = 0;
 };
 
 }  // namespace dwcp

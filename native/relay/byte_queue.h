@@ -13,7 +13,7 @@ class ByteQueue {
   bool empty() const { return begin_ == end_; }
 
   // Returns space for `count` bytes at the end. Call Grow with the number actually written.
-  uint8_t* Room(size_t count) {
+  uint8_t* ReserveTail(size_t count) {
     if (end_ + count > bytes_.size() && begin_ > 0) {
       std::memmove(bytes_.data(), data(), size());
       end_ -= begin_;
@@ -26,13 +26,13 @@ class ByteQueue {
 
   void Append(const uint8_t* bytes, size_t count) {
     if (count == 0) return;
-    std::memcpy(Room(count), bytes, count);
+    std::memcpy(ReserveTail(count), bytes, count);
     Grow(count);
   }
   // Appends a number in big-endian order, as NBD and the relay's frames require.
   template <typename Number>
   void Put(Number number) {
-    uint8_t* out = Room(sizeof number);
+    uint8_t* out = ReserveTail(sizeof number);
     for (size_t at = 0; at < sizeof number; at++) {
       out[at] = static_cast<uint8_t>(number >> 8 * (sizeof number - 1 - at));
     }

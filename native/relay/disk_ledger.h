@@ -21,9 +21,9 @@ class DiskLedger {
   bool Changes(uint64_t offset, const uint8_t* page) {
     Hash hash;
     hasher_.Hash(page, hash.data());
-    Hash& noted = GroupOf(offset / kPage / kGroupPages)[offset / kPage % kGroupPages];
-    if (noted == hash) return false;
-    noted = hash;
+    Hash& recorded_hash = GroupOf(offset / kPage / kGroupPages)[offset / kPage % kGroupPages];
+    if (recorded_hash == hash) return false;
+    recorded_hash = hash;
     return true;
   }
 

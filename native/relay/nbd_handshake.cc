@@ -26,7 +26,7 @@ bool NbdHandshake::Step() {
     case State::kClientFlags:
       return TakeClientFlags();
     case State::kOption:
-      return ways_.to_server->HasRoom() && TakeOption();
+      return queues_.to_server->HasCapacity() && TakeOption();
     case State::kReplies:
       return TakeReply();
     default:
@@ -35,31 +35,31 @@ bool NbdHandshake::Step() {
 }
 
 bool NbdHandshake::TakeGreeting() {
-  ByteQueue& in = *ways_.from_server;
+  ByteQueue& in = *queues_.from_server;
   if (std::memcmp(in.data(), kGreeting, std::min(in.size(), kGreetingMagicBytes)) != 0) {
-    return Become(State::kOpaque);
+    return EnterState(State::kOpaque);
   }
   if (in.size() < kGreetingBytes) return false;
-  in.MoveTo(ways_.to_client, kGreetingBytes);
-  return Become(State::kClientFlags);
+  in.MoveTo(queues_.to_client, kGreetingBytes);
+  return EnterState(State::kClientFlags);
 }
 
 bool NbdHandshake::TakeClientFlags() {
-  FieldReader in(ways_.from_client->data(), ways_.from_client->size());
+  FieldReader in(queues_.from_client->data(), queues_.from_client->size());
   const bool is_fixed = (in.Be32() & kFixedNewstyle) != 0;
   return in.complete() && Forward(in.used(), is_fixed ? State::kOption : State::kOpaque);
 }
 
 bool NbdHandshake::TakeOption() {
-  FieldReader in(ways_.from_client->data(), ways_.from_client->size());
+  FieldReader in(queues_.from_client->data(), queues_.from_client->size());
   const uint64_t magic = in.Be64();
   const uint32_t option = in.Be32(), bytes = in.Be32();
   if (!in.complete()) return false;
-  if (magic != kOptionMagic || bytes > kBodyBytesMax) return Become(State::kOpaque);
+  if (magic != kOptionMagic || bytes > kBodyBytesMax) return EnterState(State::kOpaque);
   in.Take(bytes);
   if (!in.complete()) return false;
   if (option >= kOptionStructuredReplies && option <= kOptionExtendedHeaders) {
-    ways_.from_client->Drop(in.used());
+    queues_.from_client->Drop(in.used());
     Decline(option);
     return true;
   }
@@ -70,7 +70,7 @@ bool NbdHandshake::TakeOption() {
 }
 
 bool NbdHandshake::TakeReply() {
-  FieldReader in(ways_.from_server->data(), ways_.from_server->size());
+  FieldReader in(queues_.from_server->data(), queues_.from_server->size());
   const uint64_t magic = in.Be64();
   const uint32_t option = in.Be32(), type = in.Be32(), bytes = in.Be32();
   if (!in.complete()) return false;
@@ -84,35 +84,35 @@ bool NbdHandshake::TakeReply() {
     // Clear CAN_MULTI_CONN: a FLUSH on a second connection would not cover the writes that this
     // relay acknowledged early.
     export_flags_ = body.Be16() & ~kMultiConnection;
-    ways_.to_client->Append(ways_.from_server->data(), in.used() - sizeof export_flags_);
-    ways_.to_client->Put(export_flags_);
-    ways_.from_server->Drop(in.used());
+    queues_.to_client->Append(queues_.from_server->data(), in.used() - sizeof export_flags_);
+    queues_.to_client->Put(export_flags_);
+    queues_.from_server->Drop(in.used());
     return true;
   }
   if (type == kReplyInfo && info == kInfoBlockSize) block_bytes_min_ = body.Be32();
-  ways_.from_server->MoveTo(ways_.to_client, in.used());
+  queues_.from_server->MoveTo(queues_.to_client, in.used());
   if (type == kReplyAck && option == kOptionGo) {
     const bool flushes = (export_flags_ & (kReadOnly | kSendFlush)) == kSendFlush;
-    return Become(flushes && block_bytes_min_ <= kPage ? State::kMirror : State::kOpaque);
+    return EnterState(flushes && block_bytes_min_ <= kPage ? State::kMirror : State::kOpaque);
   }
   const bool is_last = type == kReplyAck || (type & kReplyError) != 0;
-  return Become(is_last ? State::kOption : State::kReplies);
+  return EnterState(is_last ? State::kOption : State::kReplies);
 }
 
 void NbdHandshake::Decline(uint32_t option) {
-  ways_.to_client->Put(kReplyMagic);
-  ways_.to_client->Put(option);
-  ways_.to_client->Put(kReplyUnsupported);
-  ways_.to_client->Put<uint32_t>(0);
+  queues_.to_client->Put(kReplyMagic);
+  queues_.to_client->Put(option);
+  queues_.to_client->Put(kReplyUnsupported);
+  queues_.to_client->Put<uint32_t>(0);
 }
 
 bool NbdHandshake::Forward(size_t bytes, State next) {
-  ways_.to_server->AddBytes(ways_.from_client->data(), bytes);
-  ways_.from_client->Drop(bytes);
-  return Become(next);
+  queues_.to_server->AddBytes(queues_.from_client->data(), bytes);
+  queues_.from_client->Drop(bytes);
+  return EnterState(next);
 }
 
-bool NbdHandshake::Become(State next) {
+bool NbdHandshake::EnterState(State next) {
   state_ = next;
   return true;
 }

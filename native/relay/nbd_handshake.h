@@ -8,7 +8,7 @@ namespace dwcp::relay {
 
 // The input and output queues of a proxy between an NBD client on this host and an NBD server on
 // the peer.
-struct NbdWays {
+struct NbdQueues {
   ByteQueue* from_client;
   ByteQueue* to_client;
   ByteQueue* from_server;
@@ -26,7 +26,7 @@ class NbdHandshake {
     kOpaque,  // finished, pass through: TLS, an export without FLUSH, or not NBD at all
   };
 
-  explicit NbdHandshake(const NbdWays& ways) : ways_(ways) {}
+  explicit NbdHandshake(const NbdQueues& queues) : queues_(queues) {}
   State state() const { return state_; }
   // Handles one message. Returns false if none is complete.
   bool Step();
@@ -38,9 +38,9 @@ class NbdHandshake {
   bool TakeReply();
   void Decline(uint32_t option);
   bool Forward(size_t bytes, State next);
-  bool Become(State next);
+  bool EnterState(State next);
 
-  NbdWays ways_;
+  NbdQueues queues_;
   State state_ = State::kGreeting;
   uint32_t option_ = 0;  // the option that the server is answering
   uint16_t export_flags_ = 0;

@@ -33,7 +33,7 @@ bool NbdMirror::Request::may_fail() const {
 bool NbdMirror::TakesRequests() const {
   // Take no request while a READ reply is being passed to the client: we acknowledge writes at
   // once, and that acknowledgement would end up in the middle of the READ's data.
-  return read_left_ == 0 && unanswered_.size() < kUnansweredMax && ways_.to_server->HasRoom();
+  return read_left_ == 0 && unanswered_.size() < kUnansweredMax && queues_.to_server->HasCapacity();
 }
 
 bool NbdMirror::Step() {
@@ -44,16 +44,16 @@ bool NbdMirror::Step() {
 }
 
 bool NbdMirror::TakeRequest() {
-  FieldReader in(ways_.from_client->data(), ways_.from_client->size());
+  FieldReader in(queues_.from_client->data(), queues_.from_client->size());
   const uint32_t magic = in.Be32();
   const Request request{in.Be16(), in.Be16(), in.Be64(), in.Be64(), in.Be32()};
   if (!in.complete()) return false;
   Require(magic == kRequestMagic && request.type <= kWriteZeroes && request.offset <= INT64_MAX,
           "the NBD client sent an invalid or unnegotiated request");
-  ways_.from_client->Drop(in.used());
+  queues_.from_client->Drop(in.used());
   // QEMU's disk mirror sends its first FLUSH when the initial copy is complete. From then on the VM
   // may be paused at any time, so favour low latency over throughput.
-  ways_.to_server->pace().SetTraffic(flushed_cookie_ ? Traffic::kUrgent : Traffic::kBulk);
+  queues_.to_server->pace().SetTraffic(flushed_cookie_ ? Traffic::kUrgent : Traffic::kBulk);
   if (request.type == kFlush && flushed_cookie_ == last_cookie_) {
     // Nothing was sent since the last successful FLUSH, so reply without asking the server. QEMU
     // sends such a FLUSH while the VM is paused, when a round trip would add to the downtime.
@@ -71,19 +71,19 @@ bool NbdMirror::TakeRequest() {
 bool NbdMirror::TakeEarlyData() {
   const uint64_t begin = write_.offset;
   const uint64_t end = std::min(begin + write_.bytes, begin - begin % kPage + kPieceBytes);
-  if (ways_.from_client->size() < end - begin) return false;
+  if (queues_.from_client->size() < end - begin) return false;
   uint64_t changed_from = begin;
   for (uint64_t at = begin; at < end; at = NextPage(at)) {
     if (at % kPage != 0 || end - at < kPage) {
       ledger_.Forget(at, 1);
-    } else if (!ledger_.Changes(at, ways_.from_client->data() + (at - begin))) {
+    } else if (!ledger_.Changes(at, queues_.from_client->data() + (at - begin))) {
       ForwardChanged(changed_from, at);
       changed_from = at + kPage;
       savings_->unchanged_pages++;
     }
   }
   ForwardChanged(changed_from, end);
-  ways_.from_client->Drop(end - begin);
+  queues_.from_client->Drop(end - begin);
   write_.offset = end;
   write_.bytes -= end - begin;
   if (write_.bytes == 0) Answer(write_, 0);
@@ -94,27 +94,27 @@ void NbdMirror::ForwardChanged(uint64_t begin, uint64_t end) {
   if (begin == end) return;
   Forward({write_.flags, kWrite, write_.cookie, begin, static_cast<uint32_t>(end - begin)});
   for (uint64_t at = begin; at < end; at = NextPage(at)) {
-    const uint8_t* bytes = ways_.from_client->data() + (at - write_.offset);
+    const uint8_t* bytes = queues_.from_client->data() + (at - write_.offset);
     const size_t count = std::min(end, NextPage(at)) - at;
     if (count == kPage) {
-      ways_.to_server->AddPage(bytes, true);
+      queues_.to_server->AddPage(bytes, true);
     } else {
-      ways_.to_server->AddBytes(bytes, count);
+      queues_.to_server->AddBytes(bytes, count);
     }
   }
 }
 
 bool NbdMirror::TakeDurableData() {
-  const size_t count = std::min<size_t>(write_.bytes, ways_.from_client->size());
-  ways_.to_server->AddBytes(ways_.from_client->data(), count);
-  ways_.from_client->Drop(count);
+  const size_t count = std::min<size_t>(write_.bytes, queues_.from_client->size());
+  queues_.to_server->AddBytes(queues_.from_client->data(), count);
+  queues_.from_client->Drop(count);
   write_.bytes -= count;
   return count > 0;
 }
 
 void NbdMirror::Forward(const Request& request) {
   if (request.type == kFlush || request.type == kDisconnect || Overlaps(request)) {
-    ways_.to_server->AddBarrier(server_bytes_);
+    queues_.to_server->AddBarrier(server_bytes_);
     barrier_cookie_ = last_cookie_;
     busy_.clear();
   }
@@ -125,7 +125,7 @@ void NbdMirror::Forward(const Request& request) {
   head_.Put(++last_cookie_);
   head_.Put(request.offset);
   head_.Put(request.bytes);
-  ways_.to_server->AddBytes(head_.data(), head_.size());
+  queues_.to_server->AddBytes(head_.data(), head_.size());
   if (request.type == kDisconnect) return;
   unanswered_[last_cookie_] = request;
   if (request.bytes > 0) busy_[request.offset] = request.offset + request.bytes;
@@ -138,14 +138,14 @@ bool NbdMirror::Overlaps(const Request& request) const {
 }
 
 bool NbdMirror::TakeReply() {
-  FieldReader in(ways_.from_server->data(), ways_.from_server->size());
+  FieldReader in(queues_.from_server->data(), queues_.from_server->size());
   const uint32_t magic = in.Be32(), error = in.Be32();
   const uint64_t cookie = in.Be64();
   if (!in.complete()) return false;
   const auto asked = unanswered_.extract(cookie);
   Require(magic == kReplyMagic && !asked.empty(),
           "the NBD server sent a reply that matches no request");
-  ways_.from_server->Drop(in.used());
+  queues_.from_server->Drop(in.used());
   const Request& request = asked.mapped();
   if (error != 0 && !request.may_fail()) {
     // NBD's error numbers are those of Linux.
@@ -161,17 +161,17 @@ bool NbdMirror::TakeReply() {
 }
 
 bool NbdMirror::TakeReadData() {
-  const size_t count = std::min<size_t>(read_left_, ways_.from_server->size());
-  ways_.from_server->MoveTo(ways_.to_client, count);
+  const size_t count = std::min<size_t>(read_left_, queues_.from_server->size());
+  queues_.from_server->MoveTo(queues_.to_client, count);
   read_left_ -= count;
   return count > 0;
 }
 
 void NbdMirror::Answer(const Request& request, uint32_t error) {
   savings_->early_writes += request.is_early();
-  ways_.to_client->Put(kReplyMagic);
-  ways_.to_client->Put(error);
-  ways_.to_client->Put(request.cookie);
+  queues_.to_client->Put(kReplyMagic);
+  queues_.to_client->Put(error);
+  queues_.to_client->Put(request.cookie);
 }
 
 }  // namespace dwcp::relay

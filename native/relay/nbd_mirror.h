@@ -17,15 +17,15 @@ namespace dwcp::relay {
 class NbdMirror {
  public:
   // `handshake_bytes`: the number of bytes that the server has written so far.
-  NbdMirror(const NbdWays& ways, uint64_t handshake_bytes, Savings* savings)
-      : ways_(ways), savings_(savings), server_bytes_(handshake_bytes) {}
+  NbdMirror(const NbdQueues& queues, uint64_t handshake_bytes, Savings* savings)
+      : queues_(queues), savings_(savings), server_bytes_(handshake_bytes) {}
 
   // Takes one request or reply, or a piece of its data. False when nothing can be taken.
   bool Step();
   // Whether new requests can be taken now. If not, even complete ones have to wait.
   bool TakesRequests() const;
   bool awaits_server() const { return !unanswered_.empty() || read_left_ > 0; }
-  bool awaits_client() const { return write_.bytes > 0 || !ways_.from_client->empty(); }
+  bool awaits_client() const { return write_.bytes > 0 || !queues_.from_client->empty(); }
 
  private:
   struct Request {
@@ -46,7 +46,7 @@ class NbdMirror {
   bool Overlaps(const Request& request) const;
   void Answer(const Request& request, uint32_t error);
 
-  NbdWays ways_;
+  NbdQueues queues_;
   Savings* savings_;
   DiskLedger ledger_;
   ByteQueue head_;

@@ -39,7 +39,7 @@ class Pace {
     const bool grows = rate > bytes_per_us_ * kGrowth;
     const bool starved = interval_.full_batches * 4 < interval_.batches;
     chooser_.Acknowledged(kCodecHeadroom * interval_.bytes, took_us, grows || starved);
-    bytes_per_us_ = std::max(rate, bytes_per_us_ * kRateKept);
+    bytes_per_us_ = std::max(rate, bytes_per_us_ * kRateDecay);
     mean_bytes_per_us_ += kMeanWeight * (rate - mean_bytes_per_us_);
     interval_ = {now_us, 0, 0, 0};
   }
@@ -61,7 +61,7 @@ class Pace {
   static constexpr double kIntervalUs = 200e3;
   static constexpr double kGrowth = 1.25;
   // The peak rate decays slowly, because a pause in the input does not mean a slower path.
-  static constexpr double kRateKept = 0.9;
+  static constexpr double kRateDecay = 0.9;
   static constexpr double kMeanWeight = 0.2;
 
   CodecChooser chooser_{1};

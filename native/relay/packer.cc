@@ -26,7 +26,7 @@ Packer::Packer(ByteQueue* to_peer, Savings* savings) : to_peer_(to_peer), saving
   pace_.chooser().SetPolicy({CodecPolicy::Kind::kAdaptive, {}, 0});
 }
 
-bool Packer::HasRoom() const {
+bool Packer::HasCapacity() const {
   const uint64_t unsent_bytes = waiting_bytes_ + open_.bytes.size();
   const double wire_bytes = sent_wire_bytes_ + unsent_bytes * std::max(kWireShareMin, wire_share_);
   // A batch that queries the peer's cache takes two round trips: hashes first, then data.
@@ -99,7 +99,7 @@ void Packer::Flush(uint64_t now_us) {
     waiting_bytes_ -= waiting_.front().bytes.size();
     Send(waiting_.front(), now_us);
   }
-  was_full_ = !HasRoom();
+  was_full_ = !HasCapacity();
   if (!ended_ || end_sent_ || !waiting_.empty()) return;
   BeginFrame(to_peer_, FrameKind::kEnd, 0);
   sent_.push_back({0, 0, now_us});
@@ -120,8 +120,8 @@ void Packer::Send(const Batch& batch, uint64_t now_us) {
   sent_.push_back({batch.bytes.size(), body.size(), now_us});
   sent_raw_bytes_ += batch.bytes.size();
   sent_wire_bytes_ += body.size();
-  const double surprise_bytes = body.size() - wire_share_ * batch.bytes.size();
-  wire_share_ += kWireShareWeight * surprise_bytes / kBatchBytesMax;
+  const double estimate_error_bytes = body.size() - wire_share_ * batch.bytes.size();
+  wire_share_ += kWireShareWeight * estimate_error_bytes / kBatchBytesMax;
 }
 
 void Packer::Pack(const Batch& batch) {
@@ -156,8 +156,8 @@ CodecCost Packer::TryCodec(CodecChoice choice) {
   const uint64_t began_us = ThreadUs();
   const size_t bytes = packed_.size();
   compressed_.Clear();
-  uint8_t* room = compressed_.Room(bytes);
-  compressed_.Grow(compressor_.Compress(choice, packed_.data(), bytes, room, bytes));
+  uint8_t* tail = compressed_.ReserveTail(bytes);
+  compressed_.Grow(compressor_.Compress(choice, packed_.data(), bytes, tail, bytes));
   return {bytes, compressed_.empty() ? bytes : compressed_.size(), ThreadUs() - began_us};
 }
 

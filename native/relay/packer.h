@@ -17,7 +17,7 @@ class Packer {
   Pace& pace() { return pace_; }
   // Whether flow control allows more data. After checking, the caller may add up to about one
   // batch.
-  bool HasRoom() const;
+  bool HasCapacity() const;
   void AddBytes(const uint8_t* bytes, size_t count);
   // Adds a page to send. If `may_be_known` is true, the peer may have the page in its cache, and it
   // is worth a round trip to ask.

@@ -23,14 +23,15 @@ int Checked(int result, const char* what) {
   return result;
 }
 
-size_t Moved(ssize_t result) {
+size_t TransferredBytes(ssize_t result) {
   if (result < 0 && (errno == EAGAIN || errno == EINTR)) return 0;
   return Checked(static_cast<int>(result), "the relay's local connection broke");
 }
 
 // A socket with no events of interest is left out, or its hang-up would wake the thread for ever.
-pollfd Interest(int fd, size_t room, const ByteQueue& out) {
-  const auto events = static_cast<short>((room > 0 ? POLLIN : 0) | (out.empty() ? 0 : POLLOUT));
+pollfd Interest(int fd, size_t free_bytes, const ByteQueue& out) {
+  const auto events =
+      static_cast<short>((free_bytes > 0 ? POLLIN : 0) | (out.empty() ? 0 : POLLOUT));
   return {events == 0 ? -1 : fd, events, 0};
 }
 
@@ -39,16 +40,16 @@ struct Exchanged {
   bool ended = false;
 };
 
-Exchanged Exchange(const pollfd& ready, size_t room, ByteQueue* in, ByteQueue* out) {
+Exchanged Exchange(const pollfd& ready, size_t free_bytes, ByteQueue* in, ByteQueue* out) {
   Exchanged done;
   if ((ready.revents & ~POLLIN) != 0 && (ready.events & POLLOUT) != 0) {
     done.written_bytes =
-        Moved(send(ready.fd, out->data(), out->size(), MSG_NOSIGNAL | MSG_DONTWAIT));
+        TransferredBytes(send(ready.fd, out->data(), out->size(), MSG_NOSIGNAL | MSG_DONTWAIT));
     out->Drop(done.written_bytes);
   }
-  if ((ready.revents & ~POLLOUT) != 0 && room > 0) {
-    const ssize_t got = recv(ready.fd, in->Room(room), room, MSG_DONTWAIT);
-    done.read_bytes = Moved(got);
+  if ((ready.revents & ~POLLOUT) != 0 && free_bytes > 0) {
+    const ssize_t got = recv(ready.fd, in->ReserveTail(free_bytes), free_bytes, MSG_DONTWAIT);
+    done.read_bytes = TransferredBytes(got);
     done.ended = got == 0;
     in->Grow(done.read_bytes);
   }
@@ -104,10 +105,11 @@ void Pump::Run() {
 
 bool Pump::Turn() {
   Transcoder& ours = transcoder_;
-  const size_t program_room = ours.program_room(), peer_room = peer_ended_ ? 0 : ours.peer_room();
-  pollfd ready[] = {Interest(from_program_.fd, program_room, {}),
+  const size_t program_capacity = ours.program_capacity(),
+               peer_capacity = peer_ended_ ? 0 : ours.peer_capacity();
+  pollfd ready[] = {Interest(from_program_.fd, program_capacity, {}),
                     Interest(to_program_.fd, 0, ours.to_program),
-                    Interest(peer_.fd, peer_room, ours.to_peer),
+                    Interest(peer_.fd, peer_capacity, ours.to_peer),
                     {stop_.fd, POLLIN, 0}};
   Require(ready[0].fd >= 0 || ready[1].fd >= 0 || ready[2].fd >= 0,
           "the peer relay disconnected in the middle of the stream");
@@ -116,9 +118,9 @@ bool Pump::Turn() {
   if (ready[3].revents != 0) return false;
 
   const size_t written_bytes = Exchange(ready[1], 0, nullptr, &ours.to_program).written_bytes;
-  const Exchanged program = Exchange(ready[0], program_room, &ours.from_program, nullptr);
+  const Exchanged program = Exchange(ready[0], program_capacity, &ours.from_program, nullptr);
   if (program.ended) ours.ProgramEnded();
-  peer_ended_ |= Exchange(ready[2], peer_room, &ours.from_peer, &ours.to_peer).ended;
+  peer_ended_ |= Exchange(ready[2], peer_capacity, &ours.from_peer, &ours.to_peer).ended;
   ours.Step(NowUs());
   if (ours.delivered_all() && !std::exchange(program_shut_, true)) {
     shutdown(to_program_.fd, SHUT_WR);

@@ -2,12 +2,12 @@
 
 namespace dwcp::relay {
 
-size_t Transcoder::program_room() const {
+size_t Transcoder::program_capacity() const {
   return program_ended_ ? 0 : kBatchBytesMax - from_program.size();
 }
 
 // Stops reading from a peer that keeps sending queries without reading the replies.
-size_t Transcoder::peer_room() const {
+size_t Transcoder::peer_capacity() const {
   return to_peer.size() < 2 * kUndeliveredBytesMax ? kFrameBytesMax : 0;
 }
 
@@ -77,7 +77,7 @@ bool Transcoder::Translate() {
 
 bool Transcoder::Recognise() {
   if (!unpacked_.empty()) {
-    handshake_.emplace(nbd_ways());
+    handshake_.emplace(nbd_queues());
     stage_ = Stage::kHandshake;
   } else if (!from_program.empty() || program_ended_) {
     stage_ = Stage::kStream;
@@ -91,7 +91,7 @@ bool Transcoder::ShakeHands() {
   handshake_bytes_ += before - unpacked_.size();
   const bool is_cut_short = !stepped && (program_ended_ || unpacker_.done());
   if (handshake_->state() == NbdHandshake::State::kMirror) {
-    mirror_.emplace(nbd_ways(), handshake_bytes_, &savings_);
+    mirror_.emplace(nbd_queues(), handshake_bytes_, &savings_);
     stage_ = Stage::kDisk;
   } else if (handshake_->state() == NbdHandshake::State::kOpaque || is_cut_short) {
     unpacked_.MoveTo(&to_program, unpacked_.size());
@@ -118,7 +118,7 @@ bool Transcoder::PassStream() {
     if (finder_) finder_->Finish();
     packer_.End();
   }
-  if (from_program.empty() || !packer_.HasRoom() || brake_.blocks()) return false;
+  if (from_program.empty() || !packer_.HasCapacity() || brake_.blocks()) return false;
   if (!finder_) finder_.emplace(*from_program.data(), &packer_, &brake_);
   const size_t count = brake_.Take(from_program.size());
   finder_->Feed(from_program.data(), count);

@@ -26,15 +26,15 @@ class Transcoder {
 
   ByteQueue from_program, to_program, from_peer, to_peer;
 
-  // Translates as much data from the two input queues as the output queues have room for. Throws
+  // Translates as much data from the two input queues as the output queues have space for. Throws
   // `Broken` on an error that is fatal to the connection.
   void Step(uint64_t now_us);
   // Nothing more will be added to `from_program`.
   void ProgramEnded() { program_ended_ = true; }
 
   // How many more bytes the caller may append to the input queues `from_program` and `from_peer`.
-  size_t program_room() const;
-  size_t peer_room() const;
+  size_t program_capacity() const;
+  size_t peer_capacity() const;
   // Whether the local program has received everything up to the end of the peer's stream.
   bool delivered_all() const { return unpacker_.done() && to_program.empty() && unpacked_.empty(); }
   bool done() const { return delivered_all() && packer_.done() && to_peer.empty(); }
@@ -52,7 +52,7 @@ class Transcoder {
   bool ShakeHands();
   bool Mirror();
   bool PassStream();
-  NbdWays nbd_ways() { return {&from_program, &to_program, &unpacked_, &packer_}; }
+  NbdQueues nbd_queues() { return {&from_program, &to_program, &unpacked_, &packer_}; }
   bool program_lags() const { return to_program.size() >= kBatchBytesMax; }
 
   Savings savings_;

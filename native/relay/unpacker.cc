@@ -6,7 +6,7 @@ namespace dwcp::relay {
 namespace {
 
 constexpr char kDamaged[] = "the peer sent a damaged batch";
-constexpr char kTooMuch[] = "the peer relay sent more than its window allows";
+constexpr char kWindowExceeded[] = "the peer relay sent more than its window allows";
 
 const uint8_t* Copy(FieldReader* from, size_t count, ByteQueue* out) {
   const uint8_t* bytes = from->Take(count);
@@ -26,7 +26,7 @@ void Unpacker::OnOffer(const uint8_t* hashes, size_t bytes) {
   const size_t count = bytes / sizeof(ContentHash);
   Require(cache_ != nullptr && bytes % sizeof(ContentHash) == 0,
           "the peer relay sent an invalid cache query");
-  Require((offered_.size() + count) * kPage <= 2 * kUndeliveredBytesMax, kTooMuch);
+  Require((offered_.size() + count) * kPage <= 2 * kUndeliveredBytesMax, kWindowExceeded);
   BeginFrame(to_peer_, FrameKind::kHeld, count);
   for (size_t at = 0; at < bytes; at += sizeof(ContentHash)) {
     Offered& offered = offered_.emplace_back();
@@ -46,8 +46,8 @@ void Unpacker::OnBatch(const uint8_t* body, size_t bytes) {
   batch.body.assign(body + in.used(), body + bytes);
   waiting_bytes_ += batch.body.size();
   batches_.push_back(std::move(batch));
-  Require(waiting_bytes_ <= 2 * kUndeliveredBytesMax, kTooMuch);
-  Require(batches_.size() <= 2 * kUndeliveredBatchesMax, kTooMuch);
+  Require(waiting_bytes_ <= 2 * kUndeliveredBytesMax, kWindowExceeded);
+  Require(batches_.size() <= 2 * kUndeliveredBatchesMax, kWindowExceeded);
 }
 
 void Unpacker::OnEnd() {
@@ -75,10 +75,10 @@ const uint8_t* Unpacker::Decompress(const Batch& batch) {
     Require(body.size() == batch.packed_bytes, kDamaged);
     return body.data();
   }
-  uint8_t* room = packed_.Room(kFrameBytesMax);
-  Require(decompressor_.Decompress(batch.codec, body.data(), body.size(), room, batch.packed_bytes),
+  uint8_t* tail = packed_.ReserveTail(kFrameBytesMax);
+  Require(decompressor_.Decompress(batch.codec, body.data(), body.size(), tail, batch.packed_bytes),
           kDamaged);
-  return room;
+  return tail;
 }
 
 void Unpacker::Unpack(const Batch& batch, ByteQueue* out) {

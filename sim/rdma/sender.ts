@@ -1,6 +1,6 @@
 /**
  * Drives the production sender logic (`native/core`) over simulated queue pairs, with the same
- * calls as `native/engine/transfer/direct_transfer.cc` and `native/engine/link.cc`. Chunks that
+ * calls as `native/engine/transfer/zero_copy_transfer.cc` and `native/engine/link.cc`. Chunks that
  * cannot use RDMA are copied over TCP.
  */
 import { HeldPaths, LinkSendCore, PageBatches } from '../../src/native.ts';

@@ -185,7 +185,7 @@ export interface SealedFrame {
 }
 
 /**
- * Encrypts and authenticates the frames of one direction of a link. See `native/crypto/sealer.h`.
+ * Encrypts and authenticates the frames of one direction of a link. See `native/crypto/encryptor.h`.
  */
 export interface FrameSealer {
   sealChunk(header: Uint8Array, body: Uint8Array): SealedFrame;
@@ -199,7 +199,7 @@ export interface FrameSealer {
   isStale(nonce: Uint8Array): boolean;
 }
 
-/** Verifies and decrypts the frames of one direction of a link. See `native/crypto/opener.h`. */
+/** Verifies and decrypts the frames of one direction of a link. See `native/crypto/decryptor.h`. */
 export interface FrameOpener {
   /** Returns null if the authentication tag is invalid. */
   open(header: Uint8Array, nonce: Uint8Array, body: Uint8Array, tag: Uint8Array): Uint8Array | null;

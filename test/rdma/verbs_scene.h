@@ -23,7 +23,7 @@
 #if DWCP_HAS_VERBS
 namespace dwcp {
 
-constexpr int kPatienceMs = 60000;
+constexpr int kTimeoutMs = 60000;
 
 inline uint64_t NowMs() {
   timespec now;
@@ -47,7 +47,7 @@ inline bool Readable(int fd, int timeout_ms) {
 
 inline ConnectionEvents::Event Await(ConnectionEvents& events) {
   ConnectionEvents::Event event;
-  const uint64_t end_ms = NowMs() + kPatienceMs;
+  const uint64_t end_ms = NowMs() + kTimeoutMs;
   while (!events.Next(&event)) {
     Check(NowMs() < end_ms, "rdma_cm said nothing in time");
     Readable(events.fd(), 1000);
@@ -68,26 +68,26 @@ struct End {
   std::unique_ptr<ByteChannel> channel;
 };
 
-struct Scene {
+struct Scenario {
   sockaddr_in address;
   ByteChannelLimits limits;
   int count = 1;
 };
 
-inline std::vector<End> Serve(const Scene& scene, int port_pipe) {
+inline std::vector<End> Serve(const Scenario& scenario, int port_pipe) {
   std::string why;
   auto events = ConnectionEvents::Open(&why);
   Check(events != nullptr, why);
   auto listener = Connection::Create(events, nullptr, &why);
   Check(listener != nullptr, why);
-  sockaddr_in address = scene.address;
+  sockaddr_in address = scenario.address;
   const int result = listener->Listen(reinterpret_cast<sockaddr*>(&address), 1024);
   Check(result == 0, std::string("listen: ") + std::strerror(-result));
   const uint16_t port = listener->port();
   Check(write(port_pipe, &port, sizeof port) == sizeof port, "pipe");
   std::vector<End> ends;
   // The next connection request may arrive before the previous connection is established.
-  for (int established = 0; established < scene.count;) {
+  for (int established = 0; established < scenario.count;) {
     const auto event = Await(*events);
     if (event.type == RDMA_CM_EVENT_ESTABLISHED) {
       established++;
@@ -96,7 +96,7 @@ inline std::vector<End> Serve(const Scene& scene, int port_pipe) {
     Check(event.type == RDMA_CM_EVENT_CONNECT_REQUEST,
           std::string("rdma_cm said ") + events->Name(event));
     End end{events, Connection::Adopt(events, event.caller, nullptr), nullptr};
-    end.channel = ByteChannel::Create(end.connection, scene.limits, &why);
+    end.channel = ByteChannel::Create(end.connection, scenario.limits, &why);
     Check(end.channel != nullptr, why);
     RingGrant peer;
     Check(event.data_bytes >= sizeof peer, "no grant in the call");
@@ -109,17 +109,17 @@ inline std::vector<End> Serve(const Scene& scene, int port_pipe) {
   return ends;
 }
 
-// `spoil` changes what the other side granted before it is used.
-inline std::vector<End> Dial(const Scene& scene, uint16_t port,
-                             const std::function<void(RingGrant*)>& spoil = nullptr) {
+// `corrupt_grant` changes what the other side granted before it is used.
+inline std::vector<End> Dial(const Scenario& scenario, uint16_t port,
+                             const std::function<void(RingGrant*)>& corrupt_grant = nullptr) {
   std::string why;
   auto events = ConnectionEvents::Open(&why);
   Check(events != nullptr, why);
   std::vector<End> ends;
-  while (static_cast<int>(ends.size()) < scene.count) {
+  while (static_cast<int>(ends.size()) < scenario.count) {
     End end{events, Connection::Create(events, nullptr, &why), nullptr};
     Check(end.connection != nullptr, why);
-    sockaddr_in target = scene.address;
+    sockaddr_in target = scenario.address;
     target.sin_port = htons(port);
     const int result =
         end.connection->ResolveAddress(nullptr, reinterpret_cast<sockaddr*>(&target), 5000);
@@ -127,7 +127,7 @@ inline std::vector<End> Dial(const Scene& scene, uint16_t port,
     Await(*events, RDMA_CM_EVENT_ADDR_RESOLVED);
     Check(end.connection->ResolveRoute(5000) == 0, "route");
     Await(*events, RDMA_CM_EVENT_ROUTE_RESOLVED);
-    end.channel = ByteChannel::Create(end.connection, scene.limits, &why);
+    end.channel = ByteChannel::Create(end.connection, scenario.limits, &why);
     Check(end.channel != nullptr, why);
     const RingGrant ours = end.channel->grant();
     Check(end.connection->Connect(&ours, sizeof ours) == 0, "connect");
@@ -135,7 +135,7 @@ inline std::vector<End> Dial(const Scene& scene, uint16_t port,
     RingGrant peer;
     Check(answer.data_bytes >= sizeof peer, "no grant in the answer");
     std::memcpy(&peer, answer.data.data(), sizeof peer);
-    if (spoil) spoil(&peer);
+    if (corrupt_grant) corrupt_grant(&peer);
     Check(end.channel->Open(peer), "a grant without sense");
     ends.push_back(std::move(end));
   }
@@ -156,7 +156,7 @@ struct Exchange {
 inline void Run(ByteChannel& channel, Exchange* exchange, const uint8_t* source,
                 size_t source_bytes, uint32_t key) {
   std::vector<uint8_t> out(256 * 1024);
-  const uint64_t end_ms = NowMs() + 4 * kPatienceMs;
+  const uint64_t end_ms = NowMs() + 4 * kTimeoutMs;
   // The NIC reads the source until the last write completes, so wait for that before the caller
   // frees it.
   uint64_t last_write = 0;
@@ -206,7 +206,7 @@ inline std::vector<uint8_t> Pattern(size_t bytes) {
 
 constexpr size_t kSourceBytes = 1 << 20;
 
-inline void Converse(End& end, uint64_t to_send, uint64_t to_take) {
+inline void ExchangeBytes(End& end, uint64_t to_send, uint64_t to_take) {
   std::vector<uint8_t> source = Pattern(kSourceBytes);
   std::string why;
   auto region = MemoryRegion::Register(end.channel->domain(), source.data(), source.size(),
@@ -218,7 +218,7 @@ inline void Converse(End& end, uint64_t to_send, uint64_t to_take) {
 
 // The same exchange without registering the source, so all data is copied through the channel's
 // buffers.
-inline void ConverseByCopies(End& end, uint64_t to_send, uint64_t to_take) {
+inline void ExchangeByCopies(End& end, uint64_t to_send, uint64_t to_take) {
   std::vector<uint8_t> source = Pattern(kSourceBytes);
   Exchange exchange{to_send, to_take};
   Run(*end.channel, &exchange, source.data(), source.size(), 0);
@@ -227,15 +227,15 @@ inline void ConverseByCopies(End& end, uint64_t to_send, uint64_t to_take) {
 // A server in a child process, which writes a byte to a pipe when it reaches an agreed point.
 struct Peer {
   pid_t pid;
-  int port_pipe, word_pipe;
+  int port_pipe, signal_pipe;
   uint16_t Port() const {
     uint16_t port = 0;
     Check(read(port_pipe, &port, sizeof port) == sizeof port, "the peer ended early");
     return port;
   }
-  void AwaitWord() const {
+  void AwaitSignal() const {
     char word;
-    Check(read(word_pipe, &word, 1) == 1, "the peer ended early");
+    Check(read(signal_pipe, &word, 1) == 1, "the peer ended early");
   }
   void Kill() const {
     kill(pid, SIGKILL);
@@ -248,7 +248,7 @@ struct Peer {
   }
 };
 
-inline Peer Fork(const std::function<void(int port_pipe, int word_pipe)>& server) {
+inline Peer Fork(const std::function<void(int port_pipe, int signal_pipe)>& server) {
   int port[2], word[2];
   Check(pipe(port) == 0 && pipe(word) == 0, "pipe");
   const pid_t pid = fork();
@@ -262,9 +262,9 @@ inline Peer Fork(const std::function<void(int port_pipe, int word_pipe)>& server
   return Peer{pid, port[0], word[0]};
 }
 
-inline void Say(int word_pipe) { Check(write(word_pipe, "x", 1) == 1, "pipe"); }
+inline void SendSignal(int signal_pipe) { Check(write(signal_pipe, "x", 1) == 1, "pipe"); }
 
-inline void Say(const char* name, const std::string& what) {
+inline void Report(const char* name, const std::string& what) {
   std::printf("ok %s: %s\n", name, what.c_str());
   std::fflush(stdout);
 }
@@ -278,7 +278,7 @@ inline std::string Counts(const ByteChannelCounters& c) {
 
 // Polls until the channel fails. The peer may no longer exist.
 inline void AwaitBroken(ByteChannel& channel) {
-  const uint64_t end_ms = NowMs() + kPatienceMs;
+  const uint64_t end_ms = NowMs() + kTimeoutMs;
   while (channel.Poll()) {
     Check(NowMs() < end_ms, "the queue pair does not fail");
     Readable(channel.fd(), 100);

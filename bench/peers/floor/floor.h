@@ -33,7 +33,7 @@ constexpr size_t kFramePages = 64;
 constexpr size_t kFrameBytes = kFramePages * kPageBytes;
 
 struct FrameHeader {
-  uint8_t tag[kSealTagBytes];  // authenticates the other fields too
+  uint8_t tag[kAuthTagBytes];  // authenticates the other fields too
   uint8_t nonce[kNonceBytes];
   uint32_t after;  // see Batch
   uint32_t ends_batch;
@@ -41,7 +41,7 @@ struct FrameHeader {
   uint32_t count;
   uint32_t pages[kFramePages];
 
-  SealPart associated() { return {nonce, sizeof *this - sizeof tag}; }
+  CipherSpan associated() { return {nonce, sizeof *this - sizeof tag}; }
   // Where the pages lie in RAM that begins at `ram`, with neighbours merged.
   std::vector<iovec> RunsIn(uint8_t* ram) const;
 };
@@ -51,9 +51,9 @@ void Receive(const Plan& plan);
 
 // Ends the process with errno's message.
 void Check(bool ok, const char* what);
-// Tells the driver, and waits for its next number.
-void Say(const std::string& line);
-uint64_t Hear();
+// Write a line to the driver, and read its next number.
+void WriteLine(const std::string& line);
+uint64_t ReadNumber();
 
 // Runs `work(0)` to `work(count - 1)` on a thread each, and waits for them.
 void RunAll(unsigned count, const std::function<void(unsigned)>& work);
@@ -68,7 +68,7 @@ void Advance(std::vector<iovec>* runs, size_t count);
 uint8_t* Buffer(size_t bytes);
 uint8_t* MapFile(const std::string& path, size_t bytes);
 // The keys are fixed, because agreeing on them costs a migration nothing.
-SealKey FixedKey();
+CipherKey FixedKey();
 
 // Socket buffers of this size, which the kernel doubles, keep a link of this machine busy.
 constexpr int kSocketBytes = 1 << 20;

@@ -33,9 +33,9 @@ void Check(bool ok, const char* what) {
   if (!ok) perror(what), _exit(1);
 }
 
-void Say(const std::string& line) { std::cout << line << std::endl; }
+void WriteLine(const std::string& line) { std::cout << line << std::endl; }
 
-uint64_t Hear() {
+uint64_t ReadNumber() {
   uint64_t number = 0;
   if (!(std::cin >> number)) _exit(1);  // The driver is gone.
   return number;
@@ -104,8 +104,8 @@ uint8_t* MapFile(const std::string& path, size_t bytes) {
   return static_cast<uint8_t*>(map);
 }
 
-SealKey FixedKey() {
-  SealKey key;
+CipherKey FixedKey() {
+  CipherKey key;
   key.size = 16;
   return key;
 }

@@ -20,7 +20,9 @@ struct Ram {
   uint8_t* address;
 };
 
-Ram HearRam() { return {static_cast<pid_t>(Hear()), reinterpret_cast<uint8_t*>(Hear())}; }
+Ram ReadRamLocation() {
+  return {static_cast<pid_t>(ReadNumber()), reinterpret_cast<uint8_t*>(ReadNumber())};
+}
 
 // What the threads share.
 struct Target {
@@ -72,10 +74,10 @@ class Connection {
 
   // Nothing reaches the RAM before it is authenticated.
   uint8_t* Decode() {
-    const SealPart part{payload_, header_.payload_bytes};
+    const CipherSpan part{payload_, header_.payload_bytes};
     Check(ReadAll(fd_, part.data, part.size) == part.size, "a frame ends early");
     if (plan_.encrypts)
-      Check(cipher_.Open(header_.nonce, header_.associated(), &part, 1, header_.tag), "bad tag");
+      Check(cipher_.Decrypt(header_.nonce, header_.associated(), &part, 1, header_.tag), "bad tag");
     if (!plan_.compresses) return payload_;
     const size_t bytes = header_.count * kPageBytes;
     Check(decompressor_.Decompress(Codec::kZstd, part.data, part.size, expanded_, bytes), "zstd");
@@ -136,23 +138,23 @@ void Receive(const Plan& plan) {
   const auto* at = reinterpret_cast<const sockaddr*>(&plan.receiver);
   Check(bind(listener, at, sizeof plan.receiver) == 0, "bind");
   Check(listen(listener, static_cast<int>(plan.threads)) == 0, "listen");
-  Say("listening");
+  WriteLine("listening");
   Target target;
-  target.digests.assign(plan.ram_bytes / kPageBytes, target.digester.of_zeros());
+  target.digests.assign(plan.ram_bytes / kPageBytes, target.digester.zero_page_digest());
   std::deque<Connection> connections;
   for (unsigned i = 0; i < plan.threads; i++)
     connections.emplace_back(plan, accept(listener, nullptr, nullptr), &target);
-  Say("ready");
+  WriteLine("ready");
   // Shared RAM is a file that the driver holds open, and is filled while QEMU starts.
   if (plan.stream_path.empty()) {
-    const std::string pid = std::to_string(Hear()), fd = std::to_string(Hear());
+    const std::string pid = std::to_string(ReadNumber()), fd = std::to_string(ReadNumber());
     target.ram = {0, MapFile("/proc/" + pid + "/fd/" + fd, plan.ram_bytes)};
   } else {
-    target.ram = HearRam();
+    target.ram = ReadRamLocation();
   }
   RunAll(plan.threads, [&](unsigned i) { connections[i].Run(); });
-  const Ram source = HearRam(), copy = HearRam();
-  Say(std::to_string(Compare(plan, target, source, copy)));
+  const Ram source = ReadRamLocation(), copy = ReadRamLocation();
+  WriteLine(std::to_string(Compare(plan, target, source, copy)));
 }
 
 }  // namespace dwcp::floor

@@ -13,7 +13,7 @@
 namespace dwcp::floor {
 namespace {
 
-// Room for a frame that compression has made larger.
+// Space for a frame that compression has made larger.
 constexpr size_t kPayloadBytesMax = 2 * kFrameBytes;
 // Spliced bytes must stay unchanged until they are read. Both socket buffers hold less than this.
 constexpr size_t kRingBytes = 6 * kSocketBytes;
@@ -75,7 +75,7 @@ class Connection {
 
   std::vector<iovec> Encode() {
     uint8_t* const stage = NextStage();
-    std::vector<SealPart> parts;
+    std::vector<CipherSpan> parts;
     if (plan_.compresses) {
       header_.payload_bytes = compressor_.Compress(kCodec, Gather(copy_), header_.payload_bytes,
                                                    stage, kPayloadBytesMax);
@@ -88,7 +88,7 @@ class Connection {
         parts.push_back({stage + i * kPageBytes, kPageBytes, pages_[i]});
     }
     if (plan_.encrypts)
-      cipher_.Seal(header_.nonce, header_.associated(), parts.data(), parts.size(), header_.tag);
+      cipher_.Encrypt(header_.nonce, header_.associated(), parts.data(), parts.size(), header_.tag);
     return {Staged(stage)};
   }
 
@@ -139,16 +139,16 @@ void Send(const Plan& plan) {
   const auto pages = plan.stream_path.empty() ? SharedPages(plan) : StreamPages(plan);
   std::deque<Connection> connections;
   for (unsigned i = 0; i < plan.threads; i++) connections.emplace_back(plan, i);
-  Say("ready");
+  WriteLine("ready");
   pages->Begin();
   std::mutex mutex;
   RunAll(plan.threads, [&](unsigned i) { connections[i].Run(pages.get(), &mutex); });
   pages->End();
   uint64_t sent_bytes = 0;
   for (const Connection& each : connections) sent_bytes += each.sent_bytes();
-  Say(std::to_string(sent_bytes));
+  WriteLine(std::to_string(sent_bytes));
   // Unmapping the RAM and ending the tracking take time that is not the migration's.
-  Hear();
+  ReadNumber();
 }
 
 }  // namespace dwcp::floor

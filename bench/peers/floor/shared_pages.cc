@@ -13,8 +13,8 @@ class Shared final : public Pages {
   explicit Shared(const Plan& plan) : plan_(plan), pending_(plan.ram_bytes / kPageBytes) {}
 
   void Begin() override {
-    const auto pid = static_cast<pid_t>(Hear());
-    const uint64_t address = Hear();
+    const auto pid = static_cast<pid_t>(ReadNumber());
+    const uint64_t address = ReadNumber();
     begun_ = Clock::now();
     std::ostringstream path;
     path << "/proc/" << pid << "/map_files/" << std::hex << address << '-'
@@ -54,7 +54,7 @@ class Shared final : public Pages {
     if (phase_ == Phase::kFirstRound && pages_taken_ < pending_.page_count())
       return (void)tracker_->TrackNextSlice(&pending_, false);
     after_ = batches_;
-    if (phase_ == Phase::kPausing) Hear();
+    if (phase_ == Phase::kPausing) ReadNumber();
     const uint64_t written = tracker_ ? tracker_->Scan(&pending_) : 0;
     const std::chrono::duration<double> spent = Clock::now() - begun_;
     if (phase_ == Phase::kPausing) {
@@ -64,7 +64,7 @@ class Shared final : public Pages {
     } else {
       // This round is sent while QEMU pauses the VM.
       phase_ = Phase::kPausing;
-      Say("pause");
+      WriteLine("pause");
     }
   }
 

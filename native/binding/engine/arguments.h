@@ -12,12 +12,12 @@ inline int Int(const Napi::CallbackInfo& info, size_t index) {
   return info[index].As<Napi::Number>().Int32Value();
 }
 
-inline uint64_t Wide(const Napi::CallbackInfo& info, size_t index) {
+inline uint64_t ToUint64(const Napi::CallbackInfo& info, size_t index) {
   return static_cast<uint64_t>(info[index].As<Napi::Number>().Int64Value());
 }
 
 inline TransferName Name(const Napi::CallbackInfo& info, size_t index) {
-  return {Wide(info, index), info[index + 1].As<Napi::Number>().Uint32Value()};
+  return {ToUint64(info, index), info[index + 1].As<Napi::Number>().Uint32Value()};
 }
 
 inline Napi::Value ErrnoName(Napi::Env env, int error_number) {

@@ -17,12 +17,12 @@ namespace {
 
 using Numbers = std::vector<uint64_t>;
 
-std::optional<Numbers> Acked(SendCore& core, Arguments given) {
+std::optional<Numbers> Acked(SendCore& core, Arguments args) {
   AckState ack;
-  ack.cumulative = given[0];
-  ack.credit_bytes = given[1];
+  ack.cumulative = args[0];
+  ack.credit_bytes = args[1];
   ack.word_count = kOutstandingMax / 64;
-  for (const uint64_t seq : given.List<uint64_t>(2)) {
+  for (const uint64_t seq : args.List<uint64_t>(2)) {
     const uint64_t bit = seq - ack.cumulative - 1;
     if (bit >= kOutstandingMax) return std::nullopt;
     ack.words[bit / 64] |= uint64_t{1} << (bit % 64);
@@ -32,23 +32,23 @@ std::optional<Numbers> Acked(SendCore& core, Arguments given) {
   return released;
 }
 
-const char* Offered(ReceiveCore& core, Arguments given) {
-  const Offer offer = core.Offered(given[0], given[1]);
+const char* Offered(ReceiveCore& core, Arguments args) {
+  const Offer offer = core.Offered(args[0], args[1]);
   if (offer == Offer::kNew) return "new";
   return offer == Offer::kDuplicate ? "duplicate" : "impossible";
 }
 
-Napi::Value Ack(ReceiveCore& core, Arguments given) {
+Napi::Value Ack(ReceiveCore& core, Arguments args) {
   AckState ack;
   core.Describe(&ack);
-  Numbers landed;
+  Numbers written_seqs;
   for (uint32_t bit = 0; bit < ack.word_count * 64; bit++) {
-    if ((ack.words[bit / 64] >> (bit % 64)) & 1) landed.push_back(ack.cumulative + 1 + bit);
+    if ((ack.words[bit / 64] >> (bit % 64)) & 1) written_seqs.push_back(ack.cumulative + 1 + bit);
   }
-  Napi::Object out = Napi::Object::New(given.info.Env());
+  Napi::Object out = Napi::Object::New(args.info.Env());
   out.Set("cumulative", ack.cumulative);
   out.Set("creditBytes", ack.credit_bytes);
-  out.Set("landed", ToValue(out.Env(), landed));
+  out.Set("landed", ToValue(out.Env(), written_seqs));
   return out;
 }
 
@@ -56,47 +56,47 @@ Napi::Value Ack(ReceiveCore& core, Arguments given) {
 // newest first, so the slices can stay here and need no JavaScript wrapper.
 struct SerialBatches : PageBatches {
   using PageBatches::PageBatches;
-  std::vector<Share> shares;
+  std::vector<Slice> slices;
 };
 
-void AddBatch(SerialBatches& batches, Arguments given) {
+void AddBatch(SerialBatches& batches, Arguments args) {
   PageSet pages(batches.page_count());
-  for (const uint64_t page : given.List<uint64_t>(0)) {
+  for (const uint64_t page : args.List<uint64_t>(0)) {
     DWCP_CHECK(page < pages.page_count(), "a page lies in its region");
     pages.Add(page);
   }
-  batches.Add(pages, PageBatches::kUnspread, given[1]);
+  batches.Add(pages, PageBatches::kNoSliceLimit, args[1]);
 }
 
-Numbers TakeShare(SerialBatches& batches, Arguments given) {
-  const auto& share = batches.shares.emplace_back(batches.Take(given[0]));
+Numbers TakeSlice(SerialBatches& batches, Arguments args) {
+  const auto& slice = batches.slices.emplace_back(batches.Take(args[0]));
   Numbers pages;
-  for (uint64_t page = share.first; page < share.end; page = share.After(page))
+  for (uint64_t page = slice.first; page < slice.end; page = slice.After(page))
     pages.push_back(page);
   return pages;
 }
 
-void BuiltShare(SerialBatches& batches, Arguments given) {
-  DWCP_CHECK(!batches.shares.empty(), "a taken slice is built only once");
-  const auto share = batches.shares.back();
-  batches.shares.pop_back();
-  batches.Built(share, share.end, given[0], given[1]);
+void BuiltShare(SerialBatches& batches, Arguments args) {
+  DWCP_CHECK(!batches.slices.empty(), "a taken slice is built only once");
+  const auto slice = batches.slices.back();
+  batches.slices.pop_back();
+  batches.Built(slice, slice.end, args[0], args[1]);
 }
 
-std::optional<Numbers> Refused(SerialBatches& batches, Arguments given) {
-  const auto pages = given.List<uint32_t>(1);
-  Numbers news;
-  const auto heard = [&](uint32_t page) { news.push_back(page); };
-  if (!batches.Refused(given[0], pages.data(), pages.size(), heard)) return std::nullopt;
-  return news;
+std::optional<Numbers> Refused(SerialBatches& batches, Arguments args) {
+  const auto pages = args.List<uint32_t>(1);
+  Numbers new_refusals;
+  const auto on_refusal = [&](uint32_t page) { new_refusals.push_back(page); };
+  if (!batches.Refused(args[0], pages.data(), pages.size(), on_refusal)) return std::nullopt;
+  return new_refusals;
 }
 
-Napi::Value Tell(RefusalLog& log, Arguments given) {
-  if (!log.untold()) return given.info.Env().Null();
+Napi::Value TakeUnsent(RefusalLog& log, Arguments args) {
+  if (!log.has_unsent()) return args.info.Env().Null();
   uint64_t first = 0;
   std::vector<uint32_t> pages(kRefusedBytesMax / sizeof(uint32_t));
-  pages.resize(log.Tell(&first, pages.data()));
-  Napi::Object out = Napi::Object::New(given.info.Env());
+  pages.resize(log.TakeUnsent(&first, pages.data()));
+  Napi::Object out = Napi::Object::New(args.info.Env());
   out.Set("first", first);
   out.Set("pages", ToValue(out.Env(), pages));
   return out;
@@ -113,8 +113,8 @@ void ExportLinkSendCore(Napi::Object exports) {
       W::Method("pullReinjection",
                 [](auto& c, Arguments a) { return c.PullReinjection(a.Int(0)); }),
       W::Method("streamDown", [](auto& c, Arguments a) { return c.StreamDown(a.Int(0)); }),
-      W::Method("settled", [](auto& c, Arguments a) { return c.Settled(a.Int(0)); }),
-      W::Method("holdsBack", [](auto& c, Arguments a) { return c.HoldsBack(a.Int(0)); }),
+      W::Method("settled", [](auto& c, Arguments a) { return c.ReleaseHeldChunks(a.Int(0)); }),
+      W::Method("holdsBack", [](auto& c, Arguments a) { return c.HasHeldChunks(a.Int(0)); }),
       W::Method("acked", Acked),
       W::Method("cumulative", [](auto& c, Arguments) { return c.cumulative(); }),
       W::Method("lastSeq", [](auto& c, Arguments) { return c.next() - 1; }),
@@ -129,7 +129,7 @@ void ExportLinkReceiveCore(Napi::Object exports) {
       W::Method("mayAdmit", [](auto& c, Arguments a) { return c.MayAdmit(a[0], a[1]); }),
       W::Method("admitPage", [](auto& c, Arguments a) { return c.AdmitPage(a[0], a[1]); }),
       W::Method("admitBlock", [](auto& c, Arguments a) { return c.AdmitBlock(a[0], a[1]); }),
-      W::Method("landed", [](auto& c, Arguments a) { c.Landed(a[0]); }),
+      W::Method("landed", [](auto& c, Arguments a) { c.MarkWritten(a[0]); }),
       W::Method("holds", [](auto& c, Arguments a) { return c.Holds(a[0]); }),
       W::Method("ack", Ack),
   };
@@ -141,20 +141,21 @@ void ExportPageBatches(Napi::Object exports) {
   const std::vector methods{
       W::Method("add", AddBatch),
       W::Method("hasWork", [](auto& c, Arguments) { return c.HasWork(); }),
-      W::Method("take", TakeShare),
+      W::Method("take", TakeSlice),
       W::Method("isResend",
-                [](auto& c, Arguments) { return !c.shares.empty() && c.shares.back().is_resend; }),
+                [](auto& c, Arguments) { return !c.slices.empty() && c.slices.back().is_resend; }),
       W::Method("built", BuiltShare),
       W::Method("released", [](auto& c, Arguments a) { c.Released(a[0], a[1]); }),
-      W::Method("takeLanded", [](auto& c, Arguments a) { return c.TakeLanded(a[0]); }),
+      W::Method("takeLanded", [](auto& c, Arguments a) { return c.TakeCompletedBatches(a[0]); }),
       W::Method("pendingPages", [](auto& c, Arguments) { return c.pending_pages(); }),
-      W::Method("mayName", [](auto& c, Arguments) { return c.MayName(); }),
-      W::Method("told", [](auto& c, Arguments a) { c.Told(static_cast<uint16_t>(a[0])); }),
+      W::Method("mayName", [](auto& c, Arguments) { return c.MaySendRefusable(); }),
+      W::Method("told",
+                [](auto& c, Arguments a) { c.SetReportedRefusals(static_cast<uint16_t>(a[0])); }),
       W::Method("refused", Refused),
-      W::Method("refusalsHeard", [](auto& c, Arguments) { return c.refusals_heard(); }),
-      W::Method("mayWriteDirectly", [](auto& c, Arguments) { return c.MayWriteDirectly(); }),
-      W::Method("directBegins", [](auto& c, Arguments) { c.DirectBegins(); }),
-      W::Method("directEnded", [](auto& c, Arguments) { c.DirectEnded(); }),
+      W::Method("refusalsHeard", [](auto& c, Arguments) { return c.refusals_received(); }),
+      W::Method("mayWriteDirectly", [](auto& c, Arguments) { return c.MayUseZeroCopy(); }),
+      W::Method("directBegins", [](auto& c, Arguments) { c.BeginZeroCopy(); }),
+      W::Method("directEnded", [](auto& c, Arguments) { c.EndZeroCopy(); }),
   };
   W::Export(exports, "PageBatches", methods);
 }
@@ -164,9 +165,9 @@ void ExportRefusalLog(Napi::Object exports) {
   const std::vector methods{
       W::Method("add", [](auto& c, Arguments a) { c.Add(static_cast<uint32_t>(a[0])); }),
       W::Method("total", [](auto& c, Arguments) { return c.total(); }),
-      W::Method("unheard", [](auto& c, Arguments) { return c.unheard(); }),
-      W::Method("tell", Tell),
-      W::Method("heard", [](auto& c, Arguments a) { return c.Heard(a[0]); }),
+      W::Method("unheard", [](auto& c, Arguments) { return c.has_unconfirmed(); }),
+      W::Method("tell", TakeUnsent),
+      W::Method("heard", [](auto& c, Arguments a) { return c.Confirm(a[0]); }),
       W::Method("tick", [](auto& c, Arguments) { c.Tick(); }),
   };
   W::Export(exports, "RefusalLog", methods);
@@ -176,8 +177,8 @@ void ExportHeldPaths(Napi::Object exports) {
   using W = CoreWrap<HeldPaths<int>>;
   const std::vector methods{
       W::Method("hold", [](auto& c, Arguments a) { c.Hold(a.Int(0), a.Int(0)); }),
-      W::Method("nextAsk", [](auto& c, Arguments a) { return c.NextAsk(a[0]); }),
-      W::Method("gone", [](auto& c, Arguments a) { return c.Gone(a.Int(0)); }),
+      W::Method("nextAsk", [](auto& c, Arguments a) { return c.NextQuery(a[0]); }),
+      W::Method("gone", [](auto& c, Arguments a) { return c.ConfirmDestroyed(a.Int(0)); }),
   };
   W::Export(exports, "HeldPaths", methods);
 }
@@ -217,9 +218,10 @@ void RegisterCore(Napi::Object exports) {
   ExportHeldPaths(exports);
   ExportSeenNonces(exports);
   ExportPacingBucket(exports);
-  ExportRule(exports, "mayBase", [](Arguments a) { return MayBase(a[0], a[1]); });
+  ExportRule(exports, "mayBase", [](Arguments a) { return MayUseAsBase(a[0], a[1]); });
   ExportRule(exports, "isReplay", [](Arguments a) { return IsReplay(a.Bool(0), a.Bool(1)); });
-  ExportRule(exports, "isStaleSeal", [](Arguments a) { return IsStaleSeal(a[0], a[1], a[2]); });
+  ExportRule(exports, "isStaleSeal",
+             [](Arguments a) { return NeedsReencryption(a[0], a[1], a[2]); });
 }
 
 }  // namespace dwcp

@@ -4,22 +4,22 @@
 #include <algorithm>
 
 #include "binding/engine/engine_binding.h"
+#include "crypto/decryptor.h"
+#include "crypto/encryptor.h"
 #include "crypto/gcm_library.h"
-#include "crypto/opener.h"
-#include "crypto/sealer.h"
 
 namespace dwcp {
 namespace {
 
 using Bytes = Napi::Buffer<uint8_t>;
 
-SealPart PartOf(const Napi::Value& value) {
+CipherSpan SpanOf(const Napi::Value& value) {
   auto bytes = value.As<Napi::Uint8Array>();
   return {bytes.Data(), bytes.ByteLength()};
 }
 
 Bytes CopyOf(const Napi::CallbackInfo& info, size_t index) {
-  const SealPart part = PartOf(info[index]);
+  const CipherSpan part = SpanOf(info[index]);
   return Bytes::Copy(info.Env(), part.data, part.size);
 }
 
@@ -28,131 +28,133 @@ uint64_t LimitOf(const Napi::CallbackInfo& info, size_t index, uint64_t otherwis
   return static_cast<uint64_t>(info[index].As<Napi::Number>().Int64Value());
 }
 
-class FrameSealerWrap : public Napi::ObjectWrap<FrameSealerWrap> {
+class FrameEncryptorWrap : public Napi::ObjectWrap<FrameEncryptorWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "FrameSealer",
-                       {InstanceMethod<&FrameSealerWrap::SealChunk>("sealChunk"),
-                        InstanceMethod<&FrameSealerWrap::SealSmall>("sealSmall"),
-                        InstanceMethod<&FrameSealerWrap::Unseal>("unseal"),
-                        InstanceMethod<&FrameSealerWrap::IsStale>("isStale")});
+                       {InstanceMethod<&FrameEncryptorWrap::EncryptChunk>("sealChunk"),
+                        InstanceMethod<&FrameEncryptorWrap::EncryptSmall>("sealSmall"),
+                        InstanceMethod<&FrameEncryptorWrap::Decrypt>("unseal"),
+                        InstanceMethod<&FrameEncryptorWrap::IsStale>("isStale")});
   }
   // The JavaScript constructor: new FrameSealer(secret, keyBytes, bytesPerKey?,
   // framesPerLaneAndKey?). The optional limits say when the encryption key is rotated.
-  explicit FrameSealerWrap(const Napi::CallbackInfo& info)
+  explicit FrameEncryptorWrap(const Napi::CallbackInfo& info)
       : ObjectWrap(info),
-        sealer_(PartOf(info[0]).data, info[1].As<Napi::Number>().Uint32Value(),
-                {LimitOf(info, 2, SealLimits{}.bytes_per_key),
-                 LimitOf(info, 3, SealLimits{}.frames_per_lane_and_key)}) {}
+        encryptor_(SpanOf(info[0]).data, info[1].As<Napi::Number>().Uint32Value(),
+                   {LimitOf(info, 2, KeyUsageLimits{}.bytes_per_key),
+                    LimitOf(info, 3, KeyUsageLimits{}.frames_per_lane_and_key)}) {}
 
  private:
-  Napi::Value SealChunk(const Napi::CallbackInfo& info) { return Seal(info, true); }
-  Napi::Value SealSmall(const Napi::CallbackInfo& info) { return Seal(info, false); }
+  Napi::Value EncryptChunk(const Napi::CallbackInfo& info) { return Encrypt(info, true); }
+  Napi::Value EncryptSmall(const Napi::CallbackInfo& info) { return Encrypt(info, false); }
   // Encrypts a frame. Takes the JavaScript arguments (header, body) and returns {nonce, body, tag}.
-  Napi::Value Seal(const Napi::CallbackInfo& info, bool is_chunk) {
-    const SealPart header = PartOf(info[0]);
+  Napi::Value Encrypt(const Napi::CallbackInfo& info, bool is_chunk) {
+    const CipherSpan header = SpanOf(info[0]);
     Bytes body = CopyOf(info, 1);
-    const SealPart part{body.Data(), body.Length()};
+    const CipherSpan part{body.Data(), body.Length()};
     Bytes nonce = Bytes::New(info.Env(), kNonceBytes);
-    Bytes tag = Bytes::New(info.Env(), kSealTagBytes);
+    Bytes tag = Bytes::New(info.Env(), kAuthTagBytes);
     if (is_chunk) {
-      sealer_.SealChunk(header, &part, 1, nonce.Data(), tag.Data());
+      encryptor_.EncryptChunk(header, &part, 1, nonce.Data(), tag.Data());
     } else {
-      sealer_.SealSmall(header, part, nonce.Data(), tag.Data());
+      encryptor_.EncryptSmall(header, part, nonce.Data(), tag.Data());
     }
-    Napi::Object sealed = Napi::Object::New(info.Env());
-    sealed.Set("nonce", nonce);
-    sealed.Set("body", body);
-    sealed.Set("tag", tag);
-    return sealed;
+    Napi::Object encrypted_frame = Napi::Object::New(info.Env());
+    encrypted_frame.Set("nonce", nonce);
+    encrypted_frame.Set("body", body);
+    encrypted_frame.Set("tag", tag);
+    return encrypted_frame;
   }
-  Napi::Value Unseal(const Napi::CallbackInfo& info) {
+  Napi::Value Decrypt(const Napi::CallbackInfo& info) {
     Bytes body = CopyOf(info, 2);
-    const SealPart part{body.Data(), body.Length()};
+    const CipherSpan part{body.Data(), body.Length()};
     const bool holds =
-        sealer_.Unseal(PartOf(info[1]).data, PartOf(info[0]), &part, 1, PartOf(info[3]).data);
+        encryptor_.Decrypt(SpanOf(info[1]).data, SpanOf(info[0]), &part, 1, SpanOf(info[3]).data);
     return holds ? body : info.Env().Null();
   }
   Napi::Value IsStale(const Napi::CallbackInfo& info) {
-    return Napi::Boolean::New(info.Env(), sealer_.IsStale(PartOf(info[0]).data));
+    return Napi::Boolean::New(info.Env(), encryptor_.IsStale(SpanOf(info[0]).data));
   }
 
-  Sealer sealer_;
+  Encryptor encryptor_;
 };
 
-class FrameOpenerWrap : public Napi::ObjectWrap<FrameOpenerWrap> {
+class FrameDecryptorWrap : public Napi::ObjectWrap<FrameDecryptorWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "FrameOpener",
-                       {InstanceMethod<&FrameOpenerWrap::Open>("open"),
-                        InstanceMethod<&FrameOpenerWrap::Mark>("mark")});
+                       {InstanceMethod<&FrameDecryptorWrap::Decrypt>("open"),
+                        InstanceMethod<&FrameDecryptorWrap::Mark>("mark")});
   }
-  explicit FrameOpenerWrap(const Napi::CallbackInfo& info)
-      : ObjectWrap(info), opener_(PartOf(info[0]).data, info[1].As<Napi::Number>().Uint32Value()) {}
+  explicit FrameDecryptorWrap(const Napi::CallbackInfo& info)
+      : ObjectWrap(info),
+        decryptor_(SpanOf(info[0]).data, info[1].As<Napi::Number>().Uint32Value()) {}
 
  private:
   // open(header, nonce, body, tag): returns the plaintext, or null if authentication fails.
-  Napi::Value Open(const Napi::CallbackInfo& info) {
+  Napi::Value Decrypt(const Napi::CallbackInfo& info) {
     Bytes body = CopyOf(info, 2);
-    const SealPart part{body.Data(), body.Length()};
+    const CipherSpan part{body.Data(), body.Length()};
     const bool holds =
-        opener_.Open(PartOf(info[1]).data, PartOf(info[0]), &part, 1, PartOf(info[3]).data);
+        decryptor_.Decrypt(SpanOf(info[1]).data, SpanOf(info[0]), &part, 1, SpanOf(info[3]).data);
     return holds ? body : info.Env().Null();
   }
   Napi::Value Mark(const Napi::CallbackInfo& info) {
-    return Napi::Boolean::New(info.Env(), opener_.Mark(PartOf(info[0]).data));
+    return Napi::Boolean::New(info.Env(), decryptor_.Mark(SpanOf(info[0]).data));
   }
 
-  Opener opener_;
+  Decryptor decryptor_;
 };
 
 // One named library's cipher, so that tests can reach the library that links do not use here.
 class AesGcmWrap : public Napi::ObjectWrap<AesGcmWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
-    return DefineClass(
-        env, "AesGcm",
-        {InstanceMethod<&AesGcmWrap::Seal>("seal"), InstanceMethod<&AesGcmWrap::Open>("open")});
+    return DefineClass(env, "AesGcm",
+                       {InstanceMethod<&AesGcmWrap::Encrypt>("seal"),
+                        InstanceMethod<&AesGcmWrap::Decrypt>("open")});
   }
   // new AesGcm(library, key, forSealing)
-  explicit AesGcmWrap(const Napi::CallbackInfo& info) : ObjectWrap(info), context_(Named(info[0])) {
-    const SealPart given = PartOf(info[1]);
-    SealKey key;
-    key.size = std::min(given.size, key.bytes.size());
-    std::copy_n(given.data, key.size, key.bytes.begin());
+  explicit AesGcmWrap(const Napi::CallbackInfo& info)
+      : ObjectWrap(info), context_(LibraryByName(info[0])) {
+    const CipherSpan given_part = SpanOf(info[1]);
+    CipherKey key;
+    key.size = std::min(given_part.size, key.bytes.size());
+    std::copy_n(given_part.data, key.size, key.bytes.begin());
     context_.SetKey(key, info[2].As<Napi::Boolean>());
   }
 
  private:
-  static const GcmLibrary& Named(const Napi::Value& name) {
+  static const GcmLibrary& LibraryByName(const Napi::Value& name) {
     for (const GcmLibrary& library : GcmLibraries()) {
       if (library.name == name.As<Napi::String>().Utf8Value()) return library;
     }
     throw Napi::RangeError::New(name.Env(), "no such AES-GCM library is usable here");
   }
-  static std::vector<SealPart> PartsOf(const Napi::Value& inputs, const Napi::Value& outputs) {
-    std::vector<SealPart> parts;
+  static std::vector<CipherSpan> SpansOf(const Napi::Value& inputs, const Napi::Value& outputs) {
+    std::vector<CipherSpan> parts;
     for (uint32_t i = 0; i < inputs.As<Napi::Array>().Length(); i++) {
-      const SealPart from = PartOf(inputs.As<Napi::Array>().Get(i));
-      const SealPart to = PartOf(outputs.As<Napi::Array>().Get(i));
+      const CipherSpan from = SpanOf(inputs.As<Napi::Array>().Get(i));
+      const CipherSpan to = SpanOf(outputs.As<Napi::Array>().Get(i));
       if (from.size != to.size) throw Napi::RangeError::New(inputs.Env(), "parts differ in size");
       parts.push_back({to.data, to.size, from.data == to.data ? nullptr : from.data});
     }
     return parts;
   }
   // seal(nonce, header, from, to): returns the tag.
-  Napi::Value Seal(const Napi::CallbackInfo& info) {
-    const std::vector<SealPart> parts = PartsOf(info[2], info[3]);
-    Bytes tag = Bytes::New(info.Env(), kSealTagBytes);
-    context_.Seal(PartOf(info[0]).data, PartOf(info[1]), parts.data(), parts.size(), tag.Data());
+  Napi::Value Encrypt(const Napi::CallbackInfo& info) {
+    const std::vector<CipherSpan> parts = SpansOf(info[2], info[3]);
+    Bytes tag = Bytes::New(info.Env(), kAuthTagBytes);
+    context_.Encrypt(SpanOf(info[0]).data, SpanOf(info[1]), parts.data(), parts.size(), tag.Data());
     return tag;
   }
   // open(nonce, header, from, to, tag): returns whether the tag is right.
-  Napi::Value Open(const Napi::CallbackInfo& info) {
-    const std::vector<SealPart> parts = PartsOf(info[2], info[3]);
-    return Napi::Boolean::New(
-        info.Env(), context_.Open(PartOf(info[0]).data, PartOf(info[1]), parts.data(), parts.size(),
-                                  PartOf(info[4]).data));
+  Napi::Value Decrypt(const Napi::CallbackInfo& info) {
+    const std::vector<CipherSpan> parts = SpansOf(info[2], info[3]);
+    return Napi::Boolean::New(info.Env(),
+                              context_.Decrypt(SpanOf(info[0]).data, SpanOf(info[1]), parts.data(),
+                                               parts.size(), SpanOf(info[4]).data));
   }
 
   GcmContext context_;
@@ -175,8 +177,8 @@ Napi::Value AesGcmLibraries(const Napi::CallbackInfo& info) {
 void RegisterCrypto(Napi::Env env, Napi::Object exports) {
   exports.Set("AesGcm", AesGcmWrap::Define(env));
   exports.Set("aesGcmLibraries", Napi::Function::New(env, AesGcmLibraries));
-  exports.Set("FrameSealer", FrameSealerWrap::Define(env));
-  exports.Set("FrameOpener", FrameOpenerWrap::Define(env));
+  exports.Set("FrameSealer", FrameEncryptorWrap::Define(env));
+  exports.Set("FrameOpener", FrameDecryptorWrap::Define(env));
 }
 
 }  // namespace dwcp

@@ -1,6 +1,6 @@
 // Unpacks the arguments of every call of the engine. It mirrors src/native/engine.ts, method by
-// method. Counters that change only under the lock are read in a Turn, because a Look would idle
-// every I/O thread until the slowest is done.
+// method. Counters that change only under the lock are read in a Turn, because a ReadGuard would
+// idle every I/O thread until the slowest is done.
 #include "binding/engine/engine_wrap.h"
 
 #include <errno.h>
@@ -127,9 +127,9 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SendBatch>("sendBatch"),
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),
-                      InstanceMethod<&EngineWrap::HasLanded>("hasLanded"),
+                      InstanceMethod<&EngineWrap::HasWrittenUpTo>("hasLanded"),
                       InstanceMethod<&EngineWrap::DigestTable>("digestTable"),
-                      InstanceMethod<&EngineWrap::TakeLanded>("takeLanded"),
+                      InstanceMethod<&EngineWrap::TakeReceivedPages>("takeLanded"),
                       InstanceMethod<&EngineWrap::CloseTransfer>("closeTransfer"),
                       InstanceMethod<&EngineWrap::LockHeldMs>("lockHeldMs"),
                       InstanceMethod<&EngineWrap::Close>("close")});
@@ -180,7 +180,7 @@ Napi::Value EngineWrap::Dial(const Napi::CallbackInfo& info) {
   const std::string congestion = info[3].As<Napi::String>().Utf8Value();
   Engine::Guard guard(engine_.get());
   return HandleOrErrno(info.Env(),
-                       engine_->Dial(host, Int(info, 1), local, congestion, Wide(info, 4)));
+                       engine_->Dial(host, Int(info, 1), local, congestion, ToUint64(info, 4)));
 }
 
 void EngineWrap::SendJoin(const Napi::CallbackInfo& info) {
@@ -236,7 +236,7 @@ void EngineWrap::CloseStream(const Napi::CallbackInfo& info) {
 
 Napi::Value EngineWrap::OpenLink(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
-  const uint64_t window_bytes = Wide(info, 0);
+  const uint64_t window_bytes = ToUint64(info, 0);
   const uint32_t chunk_bytes = info[1].As<Napi::Number>().Uint32Value();
   Link* link = engine_->OpenLink(window_bytes, chunk_bytes);
   if (info[2].As<Napi::Boolean>()) link->AllowZeroCopyOverTcp();
@@ -251,8 +251,8 @@ Napi::Value EngineWrap::SetKeys(const Napi::CallbackInfo& info) {
   const size_t key_bytes = info[1].As<Napi::Number>().Uint32Value();
   std::shared_ptr<LinkKeys> keys;
   if (key_bytes > 0) {
-    SealLimits limits;
-    if (const uint64_t bytes = Wide(info, 4)) limits.bytes_per_key = bytes;
+    KeyUsageLimits limits;
+    if (const uint64_t bytes = ToUint64(info, 4)) limits.bytes_per_key = bytes;
     keys = std::make_shared<LinkKeys>(info[2].As<Napi::Uint8Array>().Data(),
                                       info[3].As<Napi::Uint8Array>().Data(), key_bytes, limits);
   }
@@ -264,25 +264,25 @@ Napi::Value EngineWrap::SetKeys(const Napi::CallbackInfo& info) {
 // setRdma(link, mode, why, zeroCopy). `mode` is off, prefer or require. `why` is the reason if RDMA
 // was requested but is off. `zeroCopy` allows RDMA writes straight into guest memory.
 void EngineWrap::SetRdma(const Napi::CallbackInfo& info) {
-  const std::string wish = info[1].As<Napi::String>();
+  const std::string mode_name = info[1].As<Napi::String>();
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) {
-    const RdmaWish wished = wish == "require"  ? RdmaWish::kRequire
-                            : wish == "prefer" ? RdmaWish::kPrefer
-                                               : RdmaWish::kOff;
-    link->SetRdma(wished, info[2].As<Napi::String>(), info[3].As<Napi::Boolean>());
+    const RdmaMode rdma_mode = mode_name == "require"  ? RdmaMode::kRequire
+                               : mode_name == "prefer" ? RdmaMode::kPrefer
+                                                       : RdmaMode::kOff;
+    link->SetRdma(rdma_mode, info[2].As<Napi::String>(), info[3].As<Napi::Boolean>());
   }
 }
 
 void EngineWrap::SetMaxBandwidth(const Napi::CallbackInfo& info) {
   Engine::Guard guard(engine_.get());
-  if (Link* link = engine_->link(Int(info, 0))) link->SetMaxBandwidth(Wide(info, 1));
+  if (Link* link = engine_->link(Int(info, 0))) link->SetMaxBandwidth(ToUint64(info, 1));
 }
 
 void EngineWrap::SetCodecPolicy(const Napi::CallbackInfo& info) {
   CodecPolicy policy = PolicyFrom(info, 1);
-  policy.baseline_bytes = Wide(info, 4);
-  policy.wire_bytes_per_sec = Wide(info, 5);
+  policy.baseline_bytes = ToUint64(info, 4);
+  policy.wire_bytes_per_sec = ToUint64(info, 5);
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) link->SetCodecPolicy(policy);
 }
@@ -303,7 +303,7 @@ void EngineWrap::ShareDisk(const Napi::CallbackInfo& info) {
 
 // shareStorage(link, transferId, epoch, disks)
 void EngineWrap::ShareStorage(const Napi::CallbackInfo& info) {
-  const TransferName name{Wide(info, 1), info[2].As<Napi::Number>().Uint32Value()};
+  const TransferName name{ToUint64(info, 1), info[2].As<Napi::Number>().Uint32Value()};
   Engine::Guard guard(engine_.get());
   if (Link* link = engine_->link(Int(info, 0))) dwcp::ShareStorage(&link->content(), name, info[3]);
 }
@@ -343,7 +343,7 @@ Napi::Value EngineWrap::PathFacts(const Napi::CallbackInfo& info) {
   Engine::Turn turn(engine_.get());
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
-  const struct PathFacts facts = link->Facts(Wide(info, 1));
+  const struct PathFacts facts = link->Facts(ToUint64(info, 1));
   Napi::Object out = Napi::Object::New(info.Env());
   Set(out, "streams", facts.streams);
   Set(out, "rttUs", facts.rtt_us);
@@ -363,10 +363,10 @@ Napi::Value EngineWrap::PathFacts(const Napi::CallbackInfo& info) {
 Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
   // Only RDMA's counters change outside the lock. Waiting for that would stop every I/O thread.
   std::optional<Engine::Turn> turn(engine_.get());
-  std::optional<Engine::Look> look;
+  std::optional<Engine::ReadGuard> read_guard;
   if (engine_->uses_rdma()) {
     turn.reset();
-    look.emplace(engine_.get());
+    read_guard.emplace(engine_.get());
   }
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr) return info.Env().Null();
@@ -377,13 +377,13 @@ Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
   Set(out, "wireBytesReceived", counters.wire_bytes_received);
   Set(out, "chunksSent", counters.chunks_sent);
   Set(out, "chunksReinjected", counters.chunks_reinjected);
-  Set(out, "chunksLanded", counters.chunks_landed);
+  Set(out, "chunksLanded", counters.chunks_written);
   Set(out, "chunksDuplicate", counters.chunks_duplicate);
   Set(out, "chunksCorrupt", counters.chunks_corrupt);
   Set(out, "keyBits", link->keys() == nullptr ? 0 : link->keys()->key_bytes * 8);
   Set(out, "framesForged", counters.frames_forged);
   Set(out, "framesReplayed", counters.frames_replayed);
-  Set(out, "chunksResealed", counters.chunks_resealed);
+  Set(out, "chunksResealed", counters.chunks_reencrypted);
   Set(out, "stagingBytes", link->pool().bytes());
   const RdmaCounters rdma = link->rdma_counters();
   Napi::Object counts = Napi::Object::New(info.Env());
@@ -396,16 +396,16 @@ Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
   Set(counts, "streams", link->rdma_streams());
   Set(counts, "fallbacks", link->rdma_fallbacks());
   counts.Set("fallback", link->rdma_fallback());
-  Set(counts, "directStreams", link->direct_streams());
-  Set(counts, "directRequests", rdma.direct_requests);
-  Set(counts, "directBytes", rdma.direct_bytes);
-  Set(counts, "directChunks", counters.direct_chunks);
-  Set(counts, "directLandedBytes", counters.direct_landed_bytes);
-  Set(counts, "directRefusedPages", counters.direct_refused_pages);
+  Set(counts, "directStreams", link->zero_copy_streams());
+  Set(counts, "directRequests", rdma.zero_copy_requests);
+  Set(counts, "directBytes", rdma.zero_copy_bytes);
+  Set(counts, "directChunks", counters.zero_copy_chunks);
+  Set(counts, "directLandedBytes", counters.zero_copy_written_bytes);
+  Set(counts, "directRefusedPages", counters.zero_copy_refused_pages);
   Set(counts, "regionCopiedBytes", counters.region_copied_bytes);
   Set(counts, "pathsHeld", counters.paths_held);
   Set(counts, "pathsGone", counters.paths_gone);
-  counts.Set("directFallback", link->direct_fallback());
+  counts.Set("directFallback", link->zero_copy_fallback());
   out.Set("rdma", counts);
   return out;
 }
@@ -464,7 +464,7 @@ Napi::Value EngineWrap::ReceivePages(const Napi::CallbackInfo& info) {
   const int handle = engine_->NextHandle();
   auto receiver = std::make_unique<PageReceiver>(link, handle, Name(info, 1), link->window_bytes(),
                                                  std::move(region), std::move(digester));
-  if (info[4].As<Napi::Boolean>()) receiver->TakeWrites();
+  if (info[4].As<Napi::Boolean>()) receiver->AllowZeroCopyWrites();
   if (info[6].As<Napi::Boolean>()) receiver->StartEmpty();
   const bool added = link->AddReceiver(std::move(receiver));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
@@ -486,7 +486,7 @@ Napi::Value EngineWrap::SendBytes(const Napi::CallbackInfo& info) {
   if (fd < 0) return HandleOrErrno(info.Env(), fd);
   const int handle = engine_->NextHandle();
   const bool added = link->AddSender(
-      std::make_unique<ByteSender>(link, handle, Name(info, 1), Wide(info, 4), fd, path));
+      std::make_unique<ByteSender>(link, handle, Name(info, 1), ToUint64(info, 4), fd, path));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }
 
@@ -498,8 +498,8 @@ Napi::Value EngineWrap::ReceiveBytes(const Napi::CallbackInfo& info) {
   const int fd = path.empty() ? Duplicate(info[3]) : ConnectLocal(path);
   if (fd < 0) return HandleOrErrno(info.Env(), fd);
   const int handle = engine_->NextHandle();
-  const bool added = link->AddReceiver(
-      std::make_unique<ByteReceiver>(link, handle, Name(info, 1), Wide(info, 4), fd, path.empty()));
+  const bool added = link->AddReceiver(std::make_unique<ByteReceiver>(
+      link, handle, Name(info, 1), ToUint64(info, 4), fd, path.empty()));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }
 
@@ -547,9 +547,9 @@ Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
   if (receiver == nullptr) return info.Env().Null();
   const struct ReceiveCounters counters = receiver->counters();
   Napi::Object out = Napi::Object::New(info.Env());
-  Set(out, "landedPages", counters.landed_pages);
+  Set(out, "landedPages", counters.written_pages);
   Set(out, "stalePages", counters.stale_pages);
-  Set(out, "landedBytes", counters.landed_bytes);
+  Set(out, "landedBytes", counters.written_bytes);
   Set(out, "refusedPages", counters.refused_pages);
   Set(out, "localBytes", counters.local_bytes);
   Set(out, "wireBytes", counters.wire_bytes);
@@ -558,11 +558,11 @@ Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
 
 // hasLanded(transfer, sequence): whether all pages of the chunks up to `sequence` are written to
 // the destination. Null if the transfer is closed.
-Napi::Value EngineWrap::HasLanded(const Napi::CallbackInfo& info) {
-  Engine::Look look(engine_.get());
+Napi::Value EngineWrap::HasWrittenUpTo(const Napi::CallbackInfo& info) {
+  Engine::ReadGuard read_guard(engine_.get());
   const auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
   if (receiver == nullptr) return info.Env().Null();
-  return Napi::Boolean::New(info.Env(), receiver->HasLanded(Wide(info, 1)));
+  return Napi::Boolean::New(info.Env(), receiver->HasWrittenUpTo(ToUint64(info, 1)));
 }
 
 Napi::Value EngineWrap::DigestTable(const Napi::CallbackInfo& info) {
@@ -574,7 +574,7 @@ Napi::Value EngineWrap::DigestTable(const Napi::CallbackInfo& info) {
 
 // takeLanded(transfer, into): adds the pages received since the last call to the PageSet `into`.
 // Returns false if the transfer is closed.
-Napi::Value EngineWrap::TakeLanded(const Napi::CallbackInfo& info) {
+Napi::Value EngineWrap::TakeReceivedPages(const Napi::CallbackInfo& info) {
   PageSet& pages = PageSetWrap::From(info[1]).set();
   Engine::Guard guard(engine_.get());
   auto* receiver = dynamic_cast<PageReceiver*>(engine_->receiver(Int(info, 0)));
@@ -582,7 +582,7 @@ Napi::Value EngineWrap::TakeLanded(const Napi::CallbackInfo& info) {
   if (pages.page_count() != receiver->digests().size()) {
     throw Napi::RangeError::New(info.Env(), "the page set and the region differ in size");
   }
-  receiver->TakeLanded(&pages);
+  receiver->TakeReceivedPages(&pages);
   return Napi::Boolean::New(info.Env(), true);
 }
 

@@ -53,9 +53,9 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value SendBatch(const Napi::CallbackInfo& info);
   Napi::Value SendCounters(const Napi::CallbackInfo& info);
   Napi::Value ReceiveCounters(const Napi::CallbackInfo& info);
-  Napi::Value HasLanded(const Napi::CallbackInfo& info);
+  Napi::Value HasWrittenUpTo(const Napi::CallbackInfo& info);
   Napi::Value DigestTable(const Napi::CallbackInfo& info);
-  Napi::Value TakeLanded(const Napi::CallbackInfo& info);
+  Napi::Value TakeReceivedPages(const Napi::CallbackInfo& info);
   void CloseTransfer(const Napi::CallbackInfo& info);
   Napi::Value LockHeldMs(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);

@@ -11,7 +11,7 @@ namespace dwcp {
 // openPipe(link, transferId, epoch, windowBytes, isWriter)
 Napi::Value EngineWrap::OpenPipe(const Napi::CallbackInfo& info) {
   const TransferName name = Name(info, 1);
-  const uint64_t window_bytes = Wide(info, 3);
+  const uint64_t window_bytes = ToUint64(info, 3);
   const bool is_writer = info[4].ToBoolean();
   Engine::Guard guard(engine_.get());
   Link* link = engine_->link(Int(info, 0));

@@ -11,7 +11,7 @@ Napi::Value EngineWrap::OpenProbe(const Napi::CallbackInfo& info) {
   Link* link = engine_->link(Int(info, 0));
   if (link == nullptr || !link->MayProbe()) return info.Env().Null();
   const int handle = engine_->NextHandle();
-  if (!link->AddSender(std::make_unique<WireProbe>(link, handle, Wide(info, 1)))) {
+  if (!link->AddSender(std::make_unique<WireProbe>(link, handle, ToUint64(info, 1)))) {
     return info.Env().Null();
   }
   link->Kick();

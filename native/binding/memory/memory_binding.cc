@@ -86,7 +86,7 @@ Napi::Value DigestPages(const Napi::CallbackInfo& info) {
     const auto first = static_cast<uint64_t>(range.first);
     const auto count = static_cast<size_t>(range.count);
     const PageDigester digester = DigesterOf(info[3]);
-    std::vector<PageDigest> digests(count, digester.of_zeros());
+    std::vector<PageDigest> digests(count, digester.zero_page_digest());
     const auto digest = [&](uint64_t page) {
       digests[page - first] = digester.Digest(region->page(page));
     };
@@ -112,10 +112,10 @@ PageHasher HasherOf(const Napi::Value& value) {
 // Writes the hash of each page to `hashes`. Holes are not read.
 void HashRange(const Region& region, uint64_t first, size_t count, PageHasher hasher,
                uint8_t* hashes) {
-  uint8_t of_zeros[kPageHashBytes];
-  hasher.Hash(kZeroPage, of_zeros);
+  uint8_t zero_page_digest[kPageHashBytes];
+  hasher.Hash(kZeroPage, zero_page_digest);
   for (size_t i = 0; i < count; i++)
-    std::memcpy(hashes + i * kPageHashBytes, of_zeros, kPageHashBytes);
+    std::memcpy(hashes + i * kPageHashBytes, zero_page_digest, kPageHashBytes);
   region.ForEachDataPage(first, first + count, [&](uint64_t page) {
     hasher.Hash(region.page(page), hashes + (page - first) * kPageHashBytes);
   });

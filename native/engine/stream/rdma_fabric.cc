@@ -43,19 +43,19 @@ const sockaddr* Plain(const sockaddr_storage& address) {
 
 // Polls a file descriptor that the RDMA library owns. It polls a duplicate, so that the library and
 // this object can each close their own descriptor.
-class Ears final : public Pollable {
+class ReadableWatch final : public Pollable {
  public:
-  using Hear = void (*)(void* owner);
-  Ears(Engine* engine, IoLoop* loop, int fd, void* owner, Hear hear)
-      : Pollable(engine, loop), owner_(owner), hear_(hear) {
+  using Callback = void (*)(void* owner);
+  ReadableWatch(Engine* engine, IoLoop* loop, int fd, void* owner, Callback on_readable)
+      : Pollable(engine, loop), owner_(owner), on_readable_(on_readable) {
     Open(dup(fd), EPOLLIN);
   }
-  void OnEvents(uint32_t) override { hear_(owner_); }
-  void Shut() { CloseFd(); }
+  void OnEvents(uint32_t) override { on_readable_(owner_); }
+  void CloseDescriptor() { CloseFd(); }
 
  private:
   void* owner_;
-  Hear hear_;
+  Callback on_readable_;
 };
 
 class RegisteredPin final : public RegionPin {
@@ -79,17 +79,17 @@ class QueuePairPath final : public RdmaPath {
  public:
   QueuePairPath(Engine* engine, Stream* stream) : engine_(engine), stream_(stream) {}
   ~QueuePairPath() override {
-    // Stop polling, but let the I/O loop free the epoll handler (`ears_`) later: an event in the
+    // Stop polling, but let the I/O loop free the epoll handler (`watch_`) later: an event in the
     // current epoll batch may still point to it.
-    if (ears_ != nullptr) {
-      ears_->Shut();
-      stream_->loop()->Bury(std::move(ears_));
+    if (watch_ != nullptr) {
+      watch_->CloseDescriptor();
+      stream_->loop()->DeleteLater(std::move(watch_));
     }
     if (connection_ == nullptr) return;
     if (channel_ != nullptr) connection_->Disconnect();
     // Stop the connection's events from reaching this object. The connection may outlive it,
     // because registered memory keeps a reference to the connection.
-    connection_->Disown();
+    connection_->ClearOwner();
   }
 
   bool Dial(const std::shared_ptr<ConnectionEvents>& events, const RdmaToken& token,
@@ -156,17 +156,17 @@ class QueuePairPath final : public RdmaPath {
   }
 
   void Start() override {
-    ears_ = std::make_unique<Ears>(engine_, stream_->loop(), channel_->fd(), this, [](void* path) {
-      static_cast<QueuePairPath*>(path)->stream_->OnRdma();
-    });
+    watch_ = std::make_unique<ReadableWatch>(
+        engine_, stream_->loop(), channel_->fd(), this,
+        [](void* path) { static_cast<QueuePairPath*>(path)->stream_->OnRdma(); });
   }
 
   size_t Post(Buffer* buffer, size_t offset) override {
-    iovec parts[Buffer::kPartsMax];
-    const int count = buffer->Parts(offset, parts);
+    iovec parts[Buffer::kIovecsMax];
+    const int count = buffer->FillIovecs(offset, parts);
     // A buffer that cannot be pinned is copied through pinned memory.
     if (!Pin(buffer)) return PostCopy(static_cast<uint8_t*>(parts[0].iov_base), parts[0].iov_len);
-    ByteChannel::Piece pieces[Buffer::kPartsMax];
+    ByteChannel::Piece pieces[Buffer::kIovecsMax];
     for (int i = 0; i < count; i++) {
       const auto* start = static_cast<uint8_t*>(parts[i].iov_base);
       const bool is_payload =
@@ -180,10 +180,10 @@ class QueuePairPath final : public RdmaPath {
     return channel_->PostCopy(bytes, count);
   }
   bool Write(const RegionPin& from, uint64_t offset, uint32_t bytes,
-             const DirectGrant& to) override {
+             const ZeroCopyGrant& to) override {
     const ByteChannel::Piece piece{from.region().data() + offset, bytes, from.local_key()};
     const uint64_t in_window = offset - from.window().first_page * kPageBytes;
-    return channel_->PostDirect(piece, to.address + in_window, to.key);
+    return channel_->PostZeroCopy(piece, to.address + in_window, to.key);
   }
   std::shared_ptr<RegionPin> PinWindow(std::shared_ptr<Region> region, Window window, PinUse use,
                                        std::string* why) override {
@@ -210,8 +210,8 @@ class QueuePairPath final : public RdmaPath {
     out.arrivals = counters.arrivals;
     out.written_bytes = counters.written_bytes;
     out.copied_bytes = counters.copied_bytes;
-    out.direct_requests = counters.direct_requests;
-    out.direct_bytes = counters.direct_bytes;
+    out.zero_copy_requests = counters.zero_copy_requests;
+    out.zero_copy_bytes = counters.zero_copy_bytes;
     return out;
   }
 
@@ -243,7 +243,7 @@ class QueuePairPath final : public RdmaPath {
     const auto payload = enroll(buffer->payload, buffer->capacity);
     const auto meta = payload == nullptr ? nullptr : enroll(buffer, sizeof *buffer);
     if (meta == nullptr) {
-      stream_->RdmaNote(why);
+      stream_->RecordRdmaFallback(why);
       return false;
     }
     pins = {payload, meta, channel_->domain().get(), payload->local_key(), meta->local_key()};
@@ -261,7 +261,7 @@ class QueuePairPath final : public RdmaPath {
   RdmaToken token_{};
   std::shared_ptr<Connection> connection_;
   std::unique_ptr<ByteChannel> channel_;
-  std::unique_ptr<Ears> ears_;
+  std::unique_ptr<ReadableWatch> watch_;
   std::string why_;
 };
 
@@ -269,8 +269,9 @@ class CmFabric final : public RdmaFabric {
  public:
   CmFabric(Engine* engine, std::shared_ptr<ConnectionEvents> events)
       : engine_(engine), events_(std::move(events)) {
-    ears_ = std::make_unique<Ears>(engine, engine->first_loop(), events_->fd(), this,
-                                   [](void* fabric) { static_cast<CmFabric*>(fabric)->Hear(); });
+    watch_ = std::make_unique<ReadableWatch>(
+        engine, engine->first_loop(), events_->fd(), this,
+        [](void* fabric) { static_cast<CmFabric*>(fabric)->OnReadable(); });
   }
 
   uint16_t Await(Stream* stream, const RdmaToken& token, const sockaddr_storage& local,
@@ -312,7 +313,7 @@ class CmFabric final : public RdmaFabric {
   }
 
  private:
-  void Hear() {
+  void OnReadable() {
     ConnectionEvents::Event event;
     while (events_->Next(&event)) {
       if (event.type == RDMA_CM_EVENT_CONNECT_REQUEST) {
@@ -348,15 +349,15 @@ class CmFabric final : public RdmaFabric {
     // If accepting fails, the connecting peer sees a rejection, and tells us over the TCP socket
     // that it falls back to TCP.
     if (path->Answer(events_, event.caller, call.grant, &why)) {
-      stream->RdmaCalled(std::move(path));
+      stream->RdmaAccepted(std::move(path));
     } else {
-      stream->RdmaNote(why);
+      stream->RecordRdmaFallback(why);
     }
   }
 
   Engine* engine_;
   std::shared_ptr<ConnectionEvents> events_;
-  std::unique_ptr<Ears> ears_;
+  std::unique_ptr<ReadableWatch> watch_;
   std::map<std::string, std::shared_ptr<Connection>> listeners_;  // by address of this host
   std::map<RdmaToken, Stream*> waiting_;
 };

@@ -19,7 +19,7 @@ class Stream;
 struct Buffer;
 
 // Whether a link's streams should use RDMA.
-enum class RdmaWish : uint8_t {
+enum class RdmaMode : uint8_t {
   kOff,
   kPrefer,   // fall back to TCP if RDMA fails, and report why
   kRequire,  // close a stream that cannot use RDMA
@@ -29,7 +29,7 @@ struct RdmaCounters {
   uint64_t work_requests = 0, doorbells = 0, completions = 0, arrivals = 0;
   uint64_t written_bytes = 0, copied_bytes = 0;
   // The part of the totals above that was written zero-copy.
-  uint64_t direct_requests = 0, direct_bytes = 0;
+  uint64_t zero_copy_requests = 0, zero_copy_bytes = 0;
 
   void Add(const RdmaCounters& other) {
     work_requests += other.work_requests;
@@ -38,8 +38,8 @@ struct RdmaCounters {
     arrivals += other.arrivals;
     written_bytes += other.written_bytes;
     copied_bytes += other.copied_bytes;
-    direct_requests += other.direct_requests;
-    direct_bytes += other.direct_bytes;
+    zero_copy_requests += other.zero_copy_requests;
+    zero_copy_bytes += other.zero_copy_bytes;
   }
 };
 
@@ -63,7 +63,7 @@ class RdmaPath {
   // The write keeps its order among earlier and later posts. Returns false if the send queue is
   // full.
   virtual bool Write(const RegionPin& from, uint64_t offset, uint32_t bytes,
-                     const DirectGrant& to) = 0;
+                     const ZeroCopyGrant& to) = 0;
   // PinWindow registers pages for local reads (kRead) or remote writes (kGranted). That allocates
   // them, so call it without the engine's lock. On failure, it returns null and sets `why`.
   enum class PinUse { kRead, kGranted };

@@ -65,8 +65,8 @@ void Stream::QueueFrame(FrameHeader header, const uint8_t* body) {
   }
   const uint32_t plain_bytes = header.body_bytes;
   if (keys_ != nullptr) {
-    header.flags |= kSealed;
-    header.body_bytes += kSealBytes;
+    header.flags |= kEncrypted;
+    header.body_bytes += kEncryptionOverheadBytes;
   }
   if (out_bytes_ + kHeaderBytes + header.body_bytes > out_.size()) return;  // full: resent later
   uint8_t* out = out_.data() + out_bytes_;
@@ -76,8 +76,8 @@ void Stream::QueueFrame(FrameHeader header, const uint8_t* body) {
   if (keys_ == nullptr) {
     PatchTag(out, Crc32c(HeaderCrc(out), text, plain_bytes));
   } else {
-    keys_->sealer.SealSmall({out, kHeaderBytes}, {text, plain_bytes}, out + kHeaderBytes,
-                            text + plain_bytes);
+    keys_->encryptor.EncryptSmall({out, kHeaderBytes}, {text, plain_bytes}, out + kHeaderBytes,
+                                  text + plain_bytes);
   }
   out_bytes_ += kHeaderBytes + header.body_bytes;
   Arm();
@@ -96,7 +96,7 @@ void Stream::Attach(Link* link) {
   state_ = State::kAttached;
   link_ = link;
   keys_ = link->keys();
-  if (link->rdma_wish() != RdmaWish::kOff) BeginRdma();
+  if (link->rdma_mode() != RdmaMode::kOff) BeginRdma();
   if (state_ == State::kClosed) return;
   link->Attach(this);
   Want(kIn, true);
@@ -135,7 +135,7 @@ void Stream::SetUnreadTimeout(uint32_t timeout_ms) {
 
 void Stream::DropBuffers() {
   if (rdma_ != nullptr) {
-    link_->RdmaGone(rdma_->counters());
+    link_->AddClosedRdmaCounters(rdma_->counters());
     // Destroying the queue pair stops all NIC access to the buffers, so they can be released.
     rdma_.reset();
     ReleaseSent();
@@ -179,14 +179,14 @@ bool Stream::Refuse(const char* what) {
   return false;
 }
 
-bool Stream::Forged() {
+bool Stream::RejectForged() {
   link_->counters().frames_forged++;
   Close("ERR_DWCP_CORRUPT", "a frame from " + remote_ +
                                 " failed authentication: it was corrupted or forged in transit");
   return false;
 }
 
-bool Stream::Replayed() {
+bool Stream::RejectReplayed() {
   link_->counters().frames_replayed++;
   Close("ERR_DWCP_PROTOCOL", "a frame from " + remote_ + " was rejected as a replay");
   return false;
@@ -233,7 +233,7 @@ void Stream::Connected() {
 template <typename Call>
 ssize_t Stream::Transfer(Call call) {
   if (state_ != State::kAttached) return call();
-  Engine::Outside outside(engine_);
+  Engine::Unlocked unlocked(engine_);
   return call();
 }
 
@@ -255,23 +255,23 @@ void Stream::Read() {
       if (!ReadFollowingPages()) return;
       continue;
     }
-    iovec parts[Buffer::kPartsMax];
+    iovec parts[Buffer::kIovecsMax];
     int count = 0;
     size_t wanted = 0;
     if (!in_body_) {
-      parts[count++] = {header_ + header_got_, kHeaderBytes - header_got_};
+      parts[count++] = {header_ + header_bytes_read_, kHeaderBytes - header_bytes_read_};
     } else if (rx_ != nullptr) {
-      const bool sealed = frame_.sealed();
-      count = PartsFrom<4>(body_got_,
-                           {{{rx_->nonce, sealed ? kNonceBytes : 0},
-                             {rx_->meta + kHeaderBytes, frame_.map_entries * size_t{8}},
-                             {rx_->payload, frame_.encoded_bytes},
-                             {rx_->seal_tag, sealed ? kSealTagBytes : 0}}},
-                           parts);
-      wanted = frame_.body_bytes - body_got_;
+      const bool is_encrypted = frame_.is_encrypted();
+      count = IovecsFrom<4>(body_bytes_read_,
+                            {{{rx_->nonce, is_encrypted ? kNonceBytes : 0},
+                              {rx_->meta + kHeaderBytes, frame_.map_entries * size_t{8}},
+                              {rx_->payload, frame_.encoded_bytes},
+                              {rx_->auth_tag, is_encrypted ? kAuthTagBytes : 0}}},
+                            parts);
+      wanted = frame_.body_bytes - body_bytes_read_;
     } else {
-      parts[count++] = {small_ + body_got_, frame_.body_bytes - body_got_};
-      wanted = frame_.body_bytes - body_got_;
+      parts[count++] = {small_ + body_bytes_read_, frame_.body_bytes - body_bytes_read_};
+      wanted = frame_.body_bytes - body_bytes_read_;
     }
     uint8_t next_header[kHeaderBytes];
     // Also read the next frame's header, but only once the stream is attached to a link. During the
@@ -284,17 +284,17 @@ void Stream::Read() {
     });
     if ((got == 0 && by_rdma_) || !Received(got)) return;
     if (!in_body_) {
-      header_got_ += static_cast<size_t>(got);
-      if (header_got_ < kHeaderBytes) continue;
+      header_bytes_read_ += static_cast<size_t>(got);
+      if (header_bytes_read_ < kHeaderBytes) continue;
       if (!OnHeader()) return;
     } else if (static_cast<size_t>(got) < wanted) {
-      body_got_ += static_cast<size_t>(got);
+      body_bytes_read_ += static_cast<size_t>(got);
       continue;
     } else {
       if (!OnBody()) return;
-      header_got_ = static_cast<size_t>(got) - wanted;
-      std::memcpy(header_, next_header, header_got_);
-      if (header_got_ == kHeaderBytes && !OnHeader()) return;
+      header_bytes_read_ = static_cast<size_t>(got) - wanted;
+      std::memcpy(header_, next_header, header_bytes_read_);
+      if (header_bytes_read_ == kHeaderBytes && !OnHeader()) return;
     }
     // Frames without a body are complete with their header.
     while (in_body_ && frame_.body_bytes == 0) {
@@ -318,15 +318,15 @@ bool Stream::OnHeader() {
       upgrades ? state_ == State::kUpgrading
                : attached_type == (state_ == State::kAttached) && state_ != State::kUpgrading;
   if (!is_expected) return Refuse(FrameErrorText(FrameError::kType));
-  if (attached_type && frame_.sealed() != (keys_ != nullptr)) {
-    return Refuse(frame_.sealed() ? "received an encrypted frame on an unencrypted link"
-                                  : "received an unencrypted frame on an encrypted link");
+  if (attached_type && frame_.is_encrypted() != (keys_ != nullptr)) {
+    return Refuse(frame_.is_encrypted() ? "received an encrypted frame on an unencrypted link"
+                                        : "received an unencrypted frame on an encrypted link");
   }
-  if (frame_.pages_follow() && (by_rdma_ || !MayWriteDirectly())) {
+  if (frame_.pages_follow() && (by_rdma_ || !MayUseZeroCopy())) {
     return Refuse("received a zero-copy chunk, which is not enabled on this stream");
   }
   in_body_ = true;
-  body_got_ = 0;
+  body_bytes_read_ = 0;
   if (frame_.is_chunk()) {
     rx_ = link_->pool().Take();
     rx_->Reserve(frame_.encoded_bytes);
@@ -337,10 +337,10 @@ bool Stream::OnHeader() {
 // Handles a complete frame. Returns false if the stream was closed or reading must pause.
 bool Stream::OnBody() {
   in_body_ = false;
-  header_got_ = 0;
+  header_bytes_read_ = 0;
   if (rx_ != nullptr) return OnChunk();
-  if (frame_.sealed()) {
-    if (!OpenSmall()) return false;
+  if (frame_.is_encrypted()) {
+    if (!DecryptSmall()) return false;
   } else if (Crc32c(HeaderCrc(header_), small_, frame_.body_bytes) != frame_.tag) {
     return Corrupt("a frame from " + remote_ + " failed its checksum");
   }
@@ -348,12 +348,12 @@ bool Stream::OnBody() {
   if (state_ == State::kUpgrading) return OnRdmaFrame();
   if (frame_.type == FrameType::kAck) return OnAckFrame();
   if (frame_.type == FrameType::kPagesRefused) return OnRefusedFrame();
-  if (frame_.type == FrameType::kRefusalsHeard) return OnHeardFrame();
+  if (frame_.type == FrameType::kRefusalsConfirmed) return OnRefusalsConfirmedFrame();
   if (frame_.type == FrameType::kContent) return OnContentFrame();
-  if (frame_.type == FrameType::kWindowAsk) return OnWindowAsk();
+  if (frame_.type == FrameType::kWindowRequest) return OnWindowRequest();
   if (frame_.type >= FrameType::kWindowGrant) return OnWindowAnswer();
-  if (frame_.type >= FrameType::kPathAsk) return OnPathFrame();
-  if (frame_.type >= FrameType::kDirectGrant) return OnDirectFrame();
+  if (frame_.type >= FrameType::kPathQuery) return OnPathFrame();
+  if (frame_.type >= FrameType::kZeroCopyGrant) return OnZeroCopyFrame();
   Sender* sender = link_->FindSender(frame_.transfer_id, frame_.epoch);
   if (sender != nullptr) {
     sender->Fail("ERR_DWCP_PROTOCOL", "the peer has no open transfer with this id");
@@ -361,13 +361,14 @@ bool Stream::OnBody() {
   return true;
 }
 
-bool Stream::OpenSmall() {
+bool Stream::DecryptSmall() {
   uint8_t* text = small_ + kNonceBytes;
   const size_t bytes = frame_.plain_bytes();
-  const SealPart body{text, bytes};
-  if (!keys_->opener.Open(small_, {header_, kHeaderBytes}, &body, 1, text + bytes)) return Forged();
+  const CipherSpan body{text, bytes};
+  if (!keys_->decryptor.Decrypt(small_, {header_, kHeaderBytes}, &body, 1, text + bytes))
+    return RejectForged();
   // Control frames are never retransmitted with the same nonce, so a repeated nonce is a replay.
-  if (!keys_->opener.Mark(small_)) return Replayed();
+  if (!keys_->decryptor.Mark(small_)) return RejectReplayed();
   std::memmove(small_, text, bytes);
   return true;
 }
@@ -435,14 +436,14 @@ bool Stream::NextAck() {
 bool Stream::NextRefusal() {
   for (size_t slot = 0; slot < kReceiversMax; slot++) {
     Receiver* receiver = link_->receiver_at(slot);
-    if (receiver == nullptr || !receiver->refusals().untold()) continue;
+    if (receiver == nullptr || !receiver->refusals().has_unsent()) continue;
     uint32_t pages[kRefusedBytesMax / sizeof(uint32_t)];
     FrameHeader header{};
     header.type = FrameType::kPagesRefused;
     header.transfer_id = receiver->name().id;
     header.epoch = receiver->name().epoch;
-    header.body_bytes =
-        static_cast<uint32_t>(receiver->refusals().Tell(&header.seq, pages) * sizeof pages[0]);
+    header.body_bytes = static_cast<uint32_t>(receiver->refusals().TakeUnsent(&header.seq, pages) *
+                                              sizeof pages[0]);
     QueueFrame(header, reinterpret_cast<const uint8_t*>(pages));
     return true;
   }
@@ -460,7 +461,7 @@ bool Stream::NextContent() {
 bool Stream::NextFrame() {
   if (state_ != State::kAttached) return false;
   if (acks_due_ && (NextGrant() || NextRefusal() || NextAck())) return true;
-  if (NextContent() || NextPathAsk() || NextWindowAnswer()) return true;
+  if (NextContent() || NextPathQuery() || NextWindowAnswer()) return true;
   if (by_rdma_) return NextRdmaChunk();
   tx_ = link_->Pull(this);
   return tx_ != nullptr;
@@ -470,11 +471,11 @@ bool Stream::NextFrame() {
 ssize_t Stream::SendFrame() {
   if (tx_ != nullptr && tx_offset_ >= tx_->frame_bytes()) return SendFollowingPages();
   if (tx_ != nullptr && IsSentByReference(*tx_)) return SendByReference();
-  iovec parts[Buffer::kPartsMax];
+  iovec parts[Buffer::kIovecsMax];
   msghdr message{};
   message.msg_iov = parts;
   if (tx_ != nullptr) {
-    message.msg_iovlen = static_cast<size_t>(tx_->Parts(tx_offset_, parts));
+    message.msg_iovlen = static_cast<size_t>(tx_->FillIovecs(tx_offset_, parts));
   } else {
     parts[message.msg_iovlen++] = {out_.data() + out_offset_, out_bytes_ - out_offset_};
   }

@@ -44,7 +44,7 @@ class Stream final : public Pollable {
   }
   bool OwesAck() const;
   // Frees the pipe while the link has no transfer. Runs on this stream's I/O thread.
-  void Rest() {
+  void ReleaseIdlePipe() {
     if (tx_ == nullptr && !link_->HasTransfers()) pipe_.Close();
   }
   // TCP_INFO figures for this connection, or 0 while unknown. The rate is always 0 over RDMA.
@@ -68,24 +68,24 @@ class Stream final : public Pollable {
   }
   // Callbacks from the RdmaPath; see stream_rdma.cc. Each may destroy the RdmaPath that calls it.
   void RdmaConnected();
-  void RdmaCalled(std::unique_ptr<RdmaPath> path);
+  void RdmaAccepted(std::unique_ptr<RdmaPath> path);
   void RdmaFailed(const std::string& why);
-  void RdmaNote(const std::string& why);
+  void RecordRdmaFallback(const std::string& why);
   uint32_t RdmaRingBytes() const;
   uint64_t RdmaGroup() const { return static_cast<uint64_t>(link_->id()); }
   RdmaPath* rdma() const { return rdma_.get(); }
   // Identifies this stream's queue pair on both hosts. All zeros if RDMA was not offered.
   const RdmaToken& rdma_token() const { return rdma_token_; }
   // Whether the link allows zero-copy chunks on this kind of stream.
-  bool MayWriteDirectly() const;
+  bool MayUseZeroCopy() const;
   // The peer's permission for this transfer to send zero-copy chunks, or null.
-  const DirectGrant* GrantOf(const TransferName& name) const;
+  const ZeroCopyGrant* GrantOf(const TransferName& name) const;
   // Whether either end of this stream may write pages straight into the other's memory with RDMA.
-  bool is_direct() const;
+  bool is_zero_copy() const;
   // Called when the peer asks to destroy this stream's RDMA queue pair. Wakes the stream's I/O
   // thread, which then closes the stream.
-  void GiveUp() {
-    given_up_ = true;
+  void RequestClose() {
+    is_close_requested_ = true;
     Arm();
   }
   // Reads the data that has arrived over RDMA, and resumes writing. Runs on this stream's I/O
@@ -93,7 +93,7 @@ class Stream final : public Pollable {
   void OnRdma();
   // Called when the setup deadline passes. An outgoing RDMA connection attempt fails; in any other
   // state the stream closes.
-  void Late();
+  void OnSetupTimeout();
 
   uint64_t acked_bytes = 0;  // acknowledged bytes of the chunks that this stream sent
   StreamTuning tuning;
@@ -118,10 +118,10 @@ class Stream final : public Pollable {
   bool NextRefusal();
   bool NextContent();
   bool NextGrant();
-  bool NextPathAsk();
+  bool NextPathQuery();
   bool NextWindowAnswer();
   bool NextRdmaChunk();
-  bool OnWindowAsk();
+  bool OnWindowRequest();
   bool OnWindowAnswer();
   void UnpinSent();
   void ReleaseChunk(Buffer* buffer);
@@ -130,26 +130,26 @@ class Stream final : public Pollable {
   bool OnJoinFrame();
   bool OnAckFrame();
   bool OnRefusedFrame();
-  bool OnHeardFrame();
+  bool OnRefusalsConfirmedFrame();
   bool OnContentFrame();
   bool IsPlainChunk(Buffer* buffer) const;
   bool CheckChunk(Buffer* buffer) const;
-  bool OpenChunk(Buffer* buffer);
+  bool DecryptChunk(Buffer* buffer);
   bool OnChunk();
-  bool LandChunk(bool is_fresh);
+  bool WriteChunk(bool is_fresh);
   bool Refuse(const char* what);
-  bool Forged();
-  bool Replayed();
+  bool RejectForged();
+  bool RejectReplayed();
   // Authenticates and decrypts a control frame in place.
-  bool OpenSmall();
+  bool DecryptSmall();
   bool Corrupt(const std::string& message);
   void BeginRdma();
   bool OnRdmaFrame();
   bool OnRdmaOffer();
-  bool OnDirectFrame();
+  bool OnZeroCopyFrame();
   bool OnPathFrame();
   std::string ReasonText() const;
-  void TellRdmaFailed(const std::string& why);
+  void SendRdmaFailed(const std::string& why);
   void FallBack(const std::string& why);
   void EnterRdma();
   bool SocketIsSilent();
@@ -174,13 +174,13 @@ class Stream final : public Pollable {
   std::shared_ptr<LinkKeys> keys_;
 
   uint8_t header_[kHeaderBytes];
-  size_t header_got_ = 0;
+  size_t header_bytes_read_ = 0;
   bool in_body_ = false;
   FrameHeader frame_{};
-  size_t body_got_ = 0;
+  size_t body_bytes_read_ = 0;
   Buffer* rx_ = nullptr;
   size_t following_bytes_ = 0;  // of the pages that follow the frame in `rx_`, not read yet
-  alignas(8) uint8_t small_[kRefusedBytesMax + kSealBytes];
+  alignas(8) uint8_t small_[kRefusedBytesMax + kEncryptionOverheadBytes];
 
   std::array<uint8_t, 4096> out_{};  // control frames waiting to be sent
   size_t out_bytes_ = 0, out_offset_ = 0;
@@ -190,7 +190,7 @@ class Stream final : public Pollable {
   std::unique_ptr<RdmaPath> rdma_;
   bool by_rdma_ = false;
   bool rdma_connected_ = false;  // dialler only: kRdmaReady is queued on the socket
-  bool given_up_ = false;
+  bool is_close_requested_ = false;
   RdmaToken rdma_token_{};
   uint32_t tx_entry_ = 0;  // the next map entry to post, in a zero-copy chunk
   // Zero-copy chunks that have asked for their windows. The peer answers in order, and the first
@@ -204,15 +204,15 @@ class Stream final : public Pollable {
   };
   std::deque<WindowAnswer> answers_;
   // The outgoing transfers for which the peer takes zero-copy chunks.
-  std::vector<std::pair<TransferName, DirectGrant>> grants_;
+  std::vector<std::pair<TransferName, ZeroCopyGrant>> grants_;
   // For each incoming transfer, what this stream last told the peer: whether it may write into the
   // transfer's memory.
-  struct Told {
+  struct SentGrant {
     int handle = 0;
     TransferName name{};
     bool granted = false;
   };
-  std::array<Told, kReceiversMax> told_{};
+  std::array<SentGrant, kReceiversMax> sent_grants_{};
   // Posted chunks that the NIC may still be reading. Each is held until `until` work requests have
   // completed.
   struct Sent {

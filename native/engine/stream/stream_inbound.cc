@@ -25,7 +25,7 @@ bool Stream::OnAckFrame() {
   ack.word_count = frame_.plain_bytes() / 8;
   std::memcpy(ack.words.data(), small_, frame_.plain_bytes());
   if (sender == nullptr) {
-    link_->HeardEarly({frame_.transfer_id, frame_.epoch}, ack);
+    link_->StoreEarlyCredit({frame_.transfer_id, frame_.epoch}, ack);
     return true;
   }
   if (!sender->OnAck(ack)) return Refuse("the peer acknowledged a chunk that was never sent");
@@ -44,10 +44,11 @@ bool Stream::CheckChunk(Buffer* buffer) const {
 }
 
 // Authenticates and decrypts an encrypted chunk. Runs without the engine's lock.
-bool Stream::OpenChunk(Buffer* buffer) {
-  const SealPart body[2] = {{buffer->meta + kHeaderBytes, frame_.map_entries * size_t{8}},
-                            {buffer->payload, frame_.encoded_bytes}};
-  return keys_->opener.Open(buffer->nonce, {header_, kHeaderBytes}, body, 2, buffer->seal_tag);
+bool Stream::DecryptChunk(Buffer* buffer) {
+  const CipherSpan body[2] = {{buffer->meta + kHeaderBytes, frame_.map_entries * size_t{8}},
+                              {buffer->payload, frame_.encoded_bytes}};
+  return keys_->decryptor.Decrypt(buffer->nonce, {header_, kHeaderBytes}, body, 2,
+                                  buffer->auth_tag);
 }
 
 bool Stream::OnRefusedFrame() {
@@ -58,18 +59,18 @@ bool Stream::OnRefusedFrame() {
   if (!sender->OnRefused(frame_.seq, pages, frame_.plain_bytes() / sizeof pages[0])) {
     return Refuse("the peer refused pages that were not sent by reference");
   }
-  FrameHeader heard{};
-  heard.type = FrameType::kRefusalsHeard;
-  heard.transfer_id = frame_.transfer_id;
-  heard.epoch = frame_.epoch;
-  heard.seq = sender->refusals_heard();
-  QueueFrame(heard, nullptr);
+  FrameHeader confirmation{};
+  confirmation.type = FrameType::kRefusalsConfirmed;
+  confirmation.transfer_id = frame_.transfer_id;
+  confirmation.epoch = frame_.epoch;
+  confirmation.seq = sender->refusals_received();
+  QueueFrame(confirmation, nullptr);
   return true;
 }
 
-bool Stream::OnHeardFrame() {
+bool Stream::OnRefusalsConfirmedFrame() {
   Receiver* receiver = link_->FindReceiver(frame_.transfer_id, frame_.epoch);
-  if (receiver == nullptr || receiver->refusals().Heard(frame_.seq)) return true;
+  if (receiver == nullptr || receiver->refusals().Confirm(frame_.seq)) return true;
   return Refuse("the peer confirmed page refusals that were never sent");
 }
 
@@ -82,20 +83,21 @@ bool Stream::OnContentFrame() {
 }
 
 bool Stream::OnChunk() {
-  const bool sealed = frame_.sealed();
+  const bool is_encrypted = frame_.is_encrypted();
   const bool holds = [&] {
-    Engine::Outside outside(engine_);
-    return sealed ? OpenChunk(rx_) : CheckChunk(rx_);
+    Engine::Unlocked unlocked(engine_);
+    return is_encrypted ? DecryptChunk(rx_) : CheckChunk(rx_);
   }();
   if (!holds) {
-    return sealed ? Forged() : Corrupt("a chunk from " + remote_ + " failed its checksum");
+    return is_encrypted ? RejectForged()
+                        : Corrupt("a chunk from " + remote_ + " failed its checksum");
   }
-  if (!frame_.pages_follow()) return LandChunk(!sealed || keys_->opener.Mark(rx_->nonce));
+  if (!frame_.pages_follow()) return WriteChunk(!is_encrypted || keys_->decryptor.Mark(rx_->nonce));
   following_bytes_ = frame_.raw_bytes;
   return true;
 }
 
-bool Stream::LandChunk(bool is_fresh) {
+bool Stream::WriteChunk(bool is_fresh) {
   Buffer* buffer = std::exchange(rx_, nullptr);
   LinkCounters& counters = link_->counters();
   BufferPool& pool = link_->pool();
@@ -109,7 +111,7 @@ bool Stream::LandChunk(bool is_fresh) {
     QueueFrame(reset, nullptr);
     return true;
   }
-  if (frame_.type == FrameType::kChunkDirect && !frame_.pages_follow()) {
+  if (frame_.type == FrameType::kChunkZeroCopy && !frame_.pages_follow()) {
     counters.wire_bytes_received += frame_.raw_bytes;
   }
   buffer->payload_bytes = frame_.encoded_bytes;
@@ -123,15 +125,15 @@ bool Stream::LandChunk(bool is_fresh) {
   // lost: the sender re-encrypts it and resends it on another stream.
   if (IsReplay(is_fresh, receiver->core().Holds(frame_.seq))) {
     pool.Give(buffer);
-    return Replayed();
+    return RejectReplayed();
   }
-  Landing landing{nullptr, &loop()->decoder()};
+  DecodedChunk decoded_chunk{nullptr, &loop()->decoder()};
   if (frame_.type == FrameType::kChunkPages && !IsPlainChunk(buffer)) {
     {
-      Engine::Outside outside(engine_);
-      landing.records = loop()->decoder().Decode(frame_, buffer->map(), buffer->payload);
+      Engine::Unlocked unlocked(engine_);
+      decoded_chunk.records = loop()->decoder().Decode(frame_, buffer->map(), buffer->payload);
     }
-    if (landing.records == nullptr) {
+    if (decoded_chunk.records == nullptr) {
       pool.Give(buffer);
       counters.chunks_corrupt++;
       return Refuse("a chunk's payload does not match its header");
@@ -139,9 +141,9 @@ bool Stream::LandChunk(bool is_fresh) {
   }
   const Offer offer = receiver->core().Offered(frame_.seq, frame_.credit_bytes());
   if (offer == Offer::kNew) {
-    counters.chunks_landed++;
-    link_->tuning_progress().Landed(Engine::NowUs());
-    if (!receiver->Take(frame_, buffer, landing)) pool.Give(buffer);
+    counters.chunks_written++;
+    link_->tuning_progress().MarkWritten(Engine::NowUs());
+    if (!receiver->Take(frame_, buffer, decoded_chunk)) pool.Give(buffer);
   } else {
     pool.Give(buffer);
     if (offer == Offer::kImpossible) return Refuse("sequence or credit exceeded");

@@ -14,10 +14,10 @@
 namespace dwcp {
 namespace {
 
-constexpr uint64_t kCallWithinUs = 5000000;
+constexpr uint64_t kRdmaConnectTimeoutUs = 5000000;
 // How long the listening side waits for the result of RDMA setup. It exceeds the connect timeout
-// (kCallWithinUs), so that the connecting side has time to report that timeout.
-constexpr uint64_t kWordWithinUs = 15000000;
+// (kRdmaConnectTimeoutUs), so that the connecting side has time to report that timeout.
+constexpr uint64_t kRdmaSetupTimeoutUs = 15000000;
 // The total ring buffer size for a link, so that many queue pairs pin no more memory than a few.
 constexpr uint32_t kRingsBytes = 64u << 20;
 constexpr uint32_t kRingBytesMin = 128 * 1024;
@@ -33,13 +33,13 @@ uint32_t Stream::RdmaRingBytes() const {
   return bytes;
 }
 
-void Stream::RdmaNote(const std::string& why) {
+void Stream::RecordRdmaFallback(const std::string& why) {
   if (link_ != nullptr) link_->RdmaFellBack(why);
 }
 
 void Stream::BeginRdma() {
   state_ = State::kUpgrading;
-  deadline_us_ = Engine::NowUs() + (dialled_ ? kCallWithinUs : kWordWithinUs);
+  deadline_us_ = Engine::NowUs() + (dialled_ ? kRdmaConnectTimeoutUs : kRdmaSetupTimeoutUs);
   if (dialled_) return;  // wait for the listener's kRdmaOffer or kRdmaFailed
   std::string why;
   RdmaFabric* fabric = engine_->rdma(&why);
@@ -53,7 +53,7 @@ void Stream::BeginRdma() {
     port = fabric->Await(this, token, local, &why);
   }
   if (port == 0) {
-    TellRdmaFailed(why);
+    SendRdmaFailed(why);
     return FallBack(why);
   }
   uint8_t offer[kRdmaOfferBytes] = {};
@@ -112,7 +112,7 @@ bool Stream::OnRdmaOffer() {
   return state_ != State::kClosed;
 }
 
-void Stream::RdmaCalled(std::unique_ptr<RdmaPath> path) {
+void Stream::RdmaAccepted(std::unique_ptr<RdmaPath> path) {
   if (state_ == State::kUpgrading && rdma_ == nullptr) rdma_ = std::move(path);
 }
 
@@ -133,18 +133,18 @@ void Stream::RdmaFailed(const std::string& why) {
   }
   // Only the connecting side decides to fall back to TCP. The listening side waits to be told.
   if (state_ != State::kUpgrading || !dialled_ || rdma_connected_) return;
-  TellRdmaFailed(why);
+  SendRdmaFailed(why);
   FallBack(why);
 }
 
-void Stream::Late() {
+void Stream::OnSetupTimeout() {
   if (state_ == State::kUpgrading && dialled_ && !rdma_connected_) {
     return RdmaFailed("the RDMA connection attempt timed out");
   }
   Close("ERR_DWCP_TIMEOUT", "bulk stream " + remote_ + " did not join in time", ETIMEDOUT);
 }
 
-void Stream::TellRdmaFailed(const std::string& why) {
+void Stream::SendRdmaFailed(const std::string& why) {
   FrameHeader header{};
   header.type = FrameType::kRdmaFailed;
   header.body_bytes = static_cast<uint32_t>(std::min<size_t>(why.size(), kRdmaReasonBytesMax));
@@ -155,7 +155,7 @@ void Stream::FallBack(const std::string& why) {
   engine_->ForgetRdma(this);
   rdma_.reset();
   link_->RdmaFellBack(why);
-  if (link_->rdma_wish() == RdmaWish::kRequire) {
+  if (link_->rdma_mode() == RdmaMode::kRequire) {
     Close("ERR_DWCP_UNSUPPORTED", "RDMA is required for bulk stream " + remote_ + ", but " + why);
     return;
   }
@@ -184,7 +184,7 @@ bool Stream::SocketIsSilent() {
 
 void Stream::OnRdma() {
   if (state_ != State::kAttached) return;
-  if (given_up_) {
+  if (is_close_requested_) {
     Close("ERR_DWCP_PEER_UNREACHABLE",
           "the peer asked to close the RDMA connection of bulk stream " + remote_, ECONNRESET);
     return;
@@ -223,7 +223,7 @@ void Stream::PostedChunk() {
 }
 
 bool Stream::WritesPages() const {
-  if (tx_->direct == nullptr || tx_offset_ > 0) return false;
+  if (tx_->source_pin == nullptr || tx_offset_ > 0) return false;
   FrameHeader header;
   return ReadHeader(tx_->meta, &header) == FrameError::kNone && tx_entry_ < header.map_entries;
 }
@@ -238,7 +238,8 @@ size_t Stream::WritePages() {
     const MapEntry run = tx_->map()[tx_entry_];
     if (run.zero()) continue;
     const auto run_bytes = static_cast<uint32_t>(run.count() * kPageBytes);
-    if (!rdma_->Write(*tx_->direct, uint64_t{run.first_page} * kPageBytes, run_bytes, tx_->grant)) {
+    if (!rdma_->Write(*tx_->source_pin, uint64_t{run.first_page} * kPageBytes, run_bytes,
+                      tx_->grant)) {
       break;
     }
     bytes += run_bytes;
@@ -257,7 +258,7 @@ void Stream::WriteRdma() {
     }
     // The transfer ended while this zero-copy chunk was being written. Drop the chunk without
     // sending the frame that would tell the receiver about its pages.
-    if (tx_ != nullptr && tx_->direct != nullptr && tx_->released && tx_offset_ == 0) {
+    if (tx_ != nullptr && tx_->source_pin != nullptr && tx_->released && tx_offset_ == 0) {
       PostedChunk();
       continue;
     }
@@ -279,11 +280,11 @@ void Stream::WriteRdma() {
   }
   // Update the epoll interest before releasing the lock, or it could undo another thread's Arm.
   Want(kOut, has_more);
-  const bool stands = [&] {
-    Engine::Outside outside(engine_);
+  const bool is_up = [&] {
+    Engine::Unlocked unlocked(engine_);
     return rdma_->Flush(sent_count_ > 0);
   }();
-  if (!stands) {
+  if (!is_up) {
     Close("ERR_DWCP_PEER_UNREACHABLE", "bulk stream " + remote_ + " broke: " + rdma_->why(), EIO);
   }
 }

@@ -19,7 +19,7 @@ FrameHeader HeaderOf(Buffer* chunk) {
   return header;
 }
 
-FrameHeader About(const FrameHeader& chunk, FrameType type, size_t body_bytes) {
+FrameHeader ReplyHeaderFor(const FrameHeader& chunk, FrameType type, size_t body_bytes) {
   FrameHeader header{};
   header.type = type;
   header.transfer_id = chunk.transfer_id;
@@ -51,34 +51,34 @@ bool Stream::NextRdmaChunk() {
   }
   if (asked_.size() == kAskedMax) return false;
   Buffer* chunk = link_->Pull(this);
-  if (chunk == nullptr || chunk->direct == nullptr) {
+  if (chunk == nullptr || chunk->source_pin == nullptr) {
     tx_ = chunk;
     return chunk != nullptr;
   }
   asked_.push_back(chunk);
   link_->Charge(chunk->raw_bytes);
-  const Window window = chunk->direct->window();
-  QueueFrame(About(HeaderOf(chunk), FrameType::kWindowAsk, sizeof window),
+  const Window window = chunk->source_pin->window();
+  QueueFrame(ReplyHeaderFor(HeaderOf(chunk), FrameType::kWindowRequest, sizeof window),
              reinterpret_cast<const uint8_t*>(&window));
   return true;
 }
 
-bool Stream::OnWindowAsk() {
-  if (!by_rdma_ || !MayWriteDirectly())
+bool Stream::OnWindowRequest() {
+  if (!by_rdma_ || !MayUseZeroCopy())
     return Refuse("the peer asked for an RDMA window, but zero-copy is not enabled on this stream");
   if (answers_.size() == kAskedMax) return Refuse("the peer asked for too many RDMA windows");
   Window window;
   std::memcpy(&window, small_, sizeof window);
   std::string why;
   Receiver* receiver = link_->FindReceiver(frame_.transfer_id, frame_.epoch);
-  const std::optional<DirectGrant> grant =
+  const std::optional<ZeroCopyGrant> grant =
       receiver == nullptr ? std::nullopt : receiver->OpenWindow(this, frame_.seq, window, &why);
-  if (!why.empty()) link_->DirectFellBack(why);
+  if (!why.empty()) link_->ZeroCopyFellBack(why);
   const std::string body = grant
                                ? std::string(reinterpret_cast<const char*>(&*grant), sizeof *grant)
                                : why.substr(0, kRdmaReasonBytesMax);
   const FrameType type = grant ? FrameType::kWindowGrant : FrameType::kWindowRefused;
-  answers_.push_back({About(frame_, type, body.size()), body});
+  answers_.push_back({ReplyHeaderFor(frame_, type, body.size()), body});
   Arm();
   return true;
 }
@@ -103,11 +103,11 @@ bool Stream::OnWindowAnswer() {
   chunk->grant = {};
   if (frame_.type == FrameType::kWindowGrant) {
     std::memcpy(&chunk->grant, small_, sizeof chunk->grant);
-    const DirectGrant& grant = chunk->grant;
-    if (grant.bytes != chunk->direct->bytes() || grant.address + grant.bytes < grant.address)
+    const ZeroCopyGrant& grant = chunk->grant;
+    if (grant.bytes != chunk->source_pin->bytes() || grant.address + grant.bytes < grant.address)
       return Refuse("the peer granted an invalid RDMA address range");
   } else if (frame_.plain_bytes() > 0) {
-    link_->PeerRefusedDirect(ReasonText());
+    link_->PeerRefusedZeroCopy(ReasonText());
   }
   answered_++;
   Arm();
@@ -121,10 +121,10 @@ void Stream::UnpinSent() {
   for (size_t i = 0; i < sent_count_; i++) {
     const Sent& sent = sent_[(sent_first_ + i) % kSentMax];
     if (sent.until > rdma_->completed()) break;
-    if (sent.buffer->direct != nullptr) pins.push_back(sent.buffer->direct.get());
+    if (sent.buffer->source_pin != nullptr) pins.push_back(sent.buffer->source_pin.get());
   }
   if (pins.empty()) return;
-  Engine::Outside outside(engine_);
+  Engine::Unlocked unlocked(engine_);
   for (RegionPin* pin : pins) pin->Revoke();
 }
 

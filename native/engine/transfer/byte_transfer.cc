@@ -42,16 +42,16 @@ ByteSender::ByteSender(Link* link, int handle, TransferName name, uint64_t windo
       [](void* self, uint32_t) { static_cast<ByteSender*>(self)->OnListener(); });
 }
 
-ByteSender::~ByteSender() { Hide(); }
+ByteSender::~ByteSender() { CloseSockets(); }
 
 // Closes both sockets. The objects are freed after the current epoll batch, which may refer to
 // them.
-void ByteSender::Hide() {
+void ByteSender::CloseSockets() {
   for (auto* socket : {&listener_, &local_}) {
     if (*socket == nullptr) continue;
     if (socket == &listener_) unlink(path_.c_str());
-    (*socket)->Shut();
-    link_->engine()->first_loop()->Bury(std::move(*socket));
+    (*socket)->CloseDescriptor();
+    link_->engine()->first_loop()->DeleteLater(std::move(*socket));
   }
 }
 
@@ -59,8 +59,8 @@ void ByteSender::OnListener() {
   const int fd = accept4(listener_->fd(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
   if (fd < 0) return;
   unlink(path_.c_str());
-  listener_->Shut();
-  link_->engine()->first_loop()->Bury(std::move(listener_));
+  listener_->CloseDescriptor();
+  link_->engine()->first_loop()->DeleteLater(std::move(listener_));
   Carry(fd);
 }
 
@@ -114,9 +114,9 @@ bool ByteSender::Build(Buffer* buffer, Stream* stream) {
   }
   Keep(seq, buffer);
   {
-    Engine::Outside outside(link_->engine());
-    Seal(buffer, seq, FrameType::kChunkBytes, 0, got == 0 ? kEndOfBytes : 0, nullptr,
-         link_->keys());
+    Engine::Unlocked unlocked(link_->engine());
+    FinishFrame(buffer, seq, FrameType::kChunkBytes, 0, got == 0 ? kEndOfBytes : 0, nullptr,
+                link_->keys());
   }
   core_.Built(seq, buffer->frame_bytes());
   return true;
@@ -159,7 +159,7 @@ void ByteSender::Fail(const std::string& code, const std::string& message) {
   if (failed_) return;
   failed_ = true;
   Drop();
-  Hide();
+  CloseSockets();
   link_->engine()->Emit(Event{"sendFailed", handle_, code, message, 0, {}, {}});
 }
 
@@ -185,8 +185,8 @@ ByteReceiver::~ByteReceiver() {
     if (buffer != nullptr) link_->pool().Give(buffer);
   }
   if (local_ == nullptr) return;
-  local_->Shut();
-  link_->engine()->first_loop()->Bury(std::move(local_));
+  local_->CloseDescriptor();
+  link_->engine()->first_loop()->DeleteLater(std::move(local_));
 }
 
 const char* ByteReceiver::Check(const FrameHeader& header, Buffer*) {
@@ -194,7 +194,7 @@ const char* ByteReceiver::Check(const FrameHeader& header, Buffer*) {
                                                : "received a chunk of pages for a byte stream";
 }
 
-bool ByteReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing&) {
+bool ByteReceiver::Take(const FrameHeader& header, Buffer* buffer, const DecodedChunk&) {
   DWCP_CHECK(header.transfer_id == name_.id && header.epoch == name_.epoch,
              "a chunk's header matches the transfer that receives it");
   DWCP_CHECK(held_[header.seq % kOutstandingMax] == nullptr, "no waiting chunk is overwritten");
@@ -207,7 +207,7 @@ bool ByteReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
 }
 
 void ByteReceiver::Flush() {
-  bool landed = false;
+  bool has_written_chunk = false;
   while (!failed_) {
     const uint64_t seq = core_.cumulative() + 1;
     Buffer*& slot = held_[seq % kOutstandingMax];
@@ -232,13 +232,13 @@ void ByteReceiver::Flush() {
       continue;
     }
     if (slot->end) shutdown(local_->fd(), SHUT_WR);
-    core_.Landed(seq);
+    core_.MarkWritten(seq);
     link_->pool().Give(slot);
     slot = nullptr;
     write_offset_ = 0;
-    landed = true;
+    has_written_chunk = true;
   }
-  if (!landed) return;
+  if (!has_written_chunk) return;
   link_->AckChanged(this);
   for (Stream* stream : link_->streams()) stream->AcksDue();
 }
@@ -279,7 +279,7 @@ void ByteReceiver::ReturnTaken(size_t bytes) {
 void ByteReceiver::Fail(const std::string& code, const std::string& message) {
   if (failed_) return;
   failed_ = true;
-  if (local_ != nullptr) local_->Shut();
+  if (local_ != nullptr) local_->CloseDescriptor();
   link_->engine()->Emit(Event{"receiveFailed", handle_, code, message, 0, {}, {}});
 }
 

@@ -17,8 +17,8 @@ class LocalSocket final : public Pollable {
   LocalSocket(Engine* engine, int fd, uint32_t interest, void* owner, Ready ready);
   void OnEvents(uint32_t events) override { ready_(owner_, events); }
   void Watch(uint32_t bit, bool wanted) { Want(bit, wanted); }
-  void Shut() { CloseFd(); }
-  void Ignore() { Deafen(); }
+  void CloseDescriptor() { CloseFd(); }
+  void Ignore() { StopPolling(); }
 
  private:
   void* owner_;
@@ -45,7 +45,7 @@ class ByteSender final : public Sender {
   void Carry(int fd);
   void OnLocal(uint32_t events);
   void FlushReturn();
-  void Hide();
+  void CloseSockets();
 
   std::unique_ptr<LocalSocket> listener_;
   std::unique_ptr<LocalSocket> local_;
@@ -67,7 +67,7 @@ class ByteReceiver final : public Receiver {
                bool one_way = false);
   ~ByteReceiver() override;
   const char* Check(const FrameHeader& header, Buffer* buffer) override;
-  bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
+  bool Take(const FrameHeader& header, Buffer* buffer, const DecodedChunk& decoded_chunk) override;
   void Fail(const std::string& code, const std::string& message) override;
   // Reports that JavaScript has consumed this many of the bytes that the local program wrote back
   // to the socket, so that more of them may be read.

@@ -11,7 +11,7 @@ namespace dwcp {
 namespace {
 
 // Whether a record refers to data that the receiver might not have.
-bool MayLack(EntryKind kind) {
+bool MayBeMissing(EntryKind kind) {
   return kind == EntryKind::kKnown || kind == EntryKind::kDelta || kind == EntryKind::kCopy;
 }
 
@@ -23,30 +23,30 @@ PageReceiver::PageReceiver(Link* link, int handle, TransferName name, uint64_t w
       region_(std::move(region)),
       digester_(std::move(digester)),
       digests_(region_->page_count(), digester_),
-      owed_(region_->page_count()),
-      news_(region_->page_count()) {}
+      refused_pages_(region_->page_count()),
+      received_pages_(region_->page_count()) {}
 
 const char* PageReceiver::Check(const FrameHeader& header, Buffer* buffer) {
-  const bool is_direct = header.type == FrameType::kChunkDirect;
-  const bool by_rdma = is_direct && !header.pages_follow();
+  const bool is_zero_copy = header.type == FrameType::kChunkZeroCopy;
+  const bool by_rdma = is_zero_copy && !header.pages_follow();
   if (header.pages_follow() && !ReadsInPlace())
     return "received a zero-copy chunk without having granted access";
   if (by_rdma && windows_.count(header.seq) == 0)
     return "received a zero-copy chunk without having granted RDMA access";
-  if (is_direct && !IsPlain(header, buffer->map()))
+  if (is_zero_copy && !IsPlain(header, buffer->map()))
     return "received a zero-copy chunk with encoded pages";
   if (by_rdma && core_.Holds(header.seq)) return "received the same zero-copy chunk twice";
-  if (!is_direct && header.type != FrameType::kChunkPages) {
+  if (!is_zero_copy && header.type != FrameType::kChunkPages) {
     return "received a chunk of bytes for a transfer of pages";
   }
   const FrameError error = CheckMap(header, buffer->map(), region_->page_count());
   if (error != FrameError::kNone) return FrameErrorText(error);
-  size_t named = 0;
+  size_t refusable = 0;
   for (uint32_t i = 0; i < header.map_entries; i++) {
     const MapEntry entry = buffer->map()[i];
-    if (MayLack(entry.kind()) || (is_direct && !entry.zero())) named += entry.count();
+    if (MayBeMissing(entry.kind()) || (is_zero_copy && !entry.zero())) refusable += entry.count();
   }
-  return refusals_.HasRoom(named)
+  return refusals_.HasCapacity(refusable)
              ? nullptr
              : "the peer sent too many page references without confirming earlier refusals";
 }
@@ -59,17 +59,17 @@ std::mutex& PageReceiver::StripeOfRun(uint64_t first, uint64_t end) {
 
 bool PageReceiver::Admit(uint64_t page, uint64_t seq) {
   if (!core_.AdmitPage(page, seq)) return false;
-  owed_.Landed(page, seq);
+  refused_pages_.MarkWritten(page, seq);
   return true;
 }
 
-uint32_t PageReceiver::LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero,
-                               const uint8_t* source) {
+uint32_t PageReceiver::WriteRunIfNewer(uint64_t seq, uint64_t first, uint64_t end, bool zero,
+                                       const uint8_t* source) {
   uint32_t admitted = 0;
   std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
   static_assert(kStripePages == ReceiveCore::kBlockPages, "one lock covers a block");
   if (zero && end - first == kStripePages && core_.AdmitBlock(first, seq)) {
-    for (uint64_t page = first; page < end; page++) owed_.Landed(page, seq);
+    for (uint64_t page = first; page < end; page++) refused_pages_.MarkWritten(page, seq);
     ClearRun(first, end);
     return kStripePages;
   }
@@ -91,8 +91,8 @@ void PageReceiver::ClearRun(uint64_t first, uint64_t end) {
   if (!starts_empty_) region_->Clear(first, end - first);
   for (uint64_t page = first; page < end; page++) {
     // Even reading an untouched page would make the kernel allocate and clear it.
-    if (starts_empty_ && digests_[page] != kNeverLanded) region_->Clear(page, 1);
-    digests_.Set(page, digester_.of_zeros());
+    if (starts_empty_ && digests_[page] != kNeverWritten) region_->Clear(page, 1);
+    digests_.Set(page, digester_.zero_page_digest());
   }
 }
 
@@ -100,7 +100,7 @@ void PageReceiver::WriteRun(uint64_t first, uint64_t end, const uint8_t* bytes) 
   // Without a mapping each write is a system call, so the whole run goes at once.
   if (!region_->mapped()) region_->Write(first, end - first, bytes);
   for (uint64_t page = first; page < end; page++, bytes += kPageBytes) {
-    if (region_->mapped() && digests_[page] == kNeverLanded) {
+    if (region_->mapped() && digests_[page] == kNeverWritten) {
       // The kernel clears a new page on this first touch, which leaves it in the cache. Stores that
       // bypass the cache would have to evict it first.
       digests_.Set(page, digester_.CopyAndDigest(region_->page(page), bytes));
@@ -111,50 +111,50 @@ void PageReceiver::WriteRun(uint64_t first, uint64_t end, const uint8_t* bytes) 
   }
 }
 
-PageReceiver::Landed PageReceiver::LandBuilt(uint64_t seq, uint64_t page, const uint8_t* built,
-                                             PageDigest digest) {
-  if (!core_.MayAdmit(page, seq)) return Landed::kStale;
+PageReceiver::WriteResult PageReceiver::WriteRebuiltPage(uint64_t seq, uint64_t page,
+                                                         const uint8_t* built, PageDigest digest) {
+  if (!core_.MayAdmit(page, seq)) return WriteResult::kStale;
   if (built == nullptr) {
-    owed_.Refused(page, seq);
-    return Landed::kMissing;
+    refused_pages_.Refused(page, seq);
+    return WriteResult::kMissing;
   }
   Admit(page, seq);
   region_->Write(page, 1, built);
   digests_.Set(page, digest);
-  return Landed::kHere;
+  return WriteResult::kWritten;
 }
 
 // Applies a delta to the page's current content. The result is built in a scratch page and verified
 // first, so that a wrong page is never written.
 //
 // The sender bases a delta on the last acknowledged version, which we have unless we refused it. So
-// a delta for a refused page (`owed_`) is rejected outright. That check is the only protection when
-// digests are plain CRCs, which cannot prove that two pages are equal.
-PageReceiver::Landed PageReceiver::LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta,
-                                             uint8_t* built) {
+// a delta for a refused page (`refused_pages_`) is rejected outright. That check is the only
+// protection when digests are plain CRCs, which cannot prove that two pages are equal.
+PageReceiver::WriteResult PageReceiver::WriteDeltaPage(uint64_t seq, uint64_t page,
+                                                       const DeltaRecord& delta, uint8_t* built) {
   std::lock_guard<std::mutex> lock(StripeOf(page));
-  bool is_built = !owed_.Has(page) && digests_[page] == delta.base;
+  bool is_built = !refused_pages_.Has(page) && digests_[page] == delta.base;
   if (is_built) {
     region_->Read(page, built);
     ApplyDelta(built, delta.runs, delta.bytes);
     is_built = digester_.Digest(built) == delta.result;
   }
-  return LandBuilt(seq, page, is_built ? built : nullptr, delta.result);
+  return WriteRebuiltPage(seq, page, is_built ? built : nullptr, delta.result);
 }
 
-PageReceiver::Landed PageReceiver::LandKnown(uint64_t seq, uint64_t page, const ContentHash& hash,
-                                             uint8_t* built) {
+PageReceiver::WriteResult PageReceiver::WriteCachedPage(uint64_t seq, uint64_t page,
+                                                        const ContentHash& hash, uint8_t* built) {
   const bool has = link_->source() != nullptr && link_->source()->Read(hash, built);
-  const PageDigest digest = has ? digester_.Digest(built) : kNeverLanded;
+  const PageDigest digest = has ? digester_.Digest(built) : kNeverWritten;
   std::lock_guard<std::mutex> lock(StripeOf(page));
-  return LandBuilt(seq, page, has ? built : nullptr, digest);
+  return WriteRebuiltPage(seq, page, has ? built : nullptr, digest);
 }
 
 // Fills `page` by copying another page of the same memory region. The other page may have changed
 // since the sender referred to it, so its digest is verified. A CRC is too weak for that check, so
 // a transfer without a digest key refuses every such copy.
-PageReceiver::Landed PageReceiver::LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy,
-                                            uint8_t* built) {
+PageReceiver::WriteResult PageReceiver::WriteCopiedPage(uint64_t seq, uint64_t page,
+                                                        const CopyRecord& copy, uint8_t* built) {
   bool has = digester_.keyed() && copy.page < region_->page_count();
   if (has) {
     std::lock_guard<std::mutex> lock(StripeOf(copy.page));
@@ -163,36 +163,38 @@ PageReceiver::Landed PageReceiver::LandCopy(uint64_t seq, uint64_t page, const C
   }
   has = has && digester_.Digest(built) == copy.digest;
   std::lock_guard<std::mutex> lock(StripeOf(page));
-  return LandBuilt(seq, page, has ? built : nullptr, copy.digest);
+  return WriteRebuiltPage(seq, page, has ? built : nullptr, copy.digest);
 }
 
-bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) {
+bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
+                        const DecodedChunk& decoded_chunk) {
   DWCP_CHECK(header.transfer_id == name_.id && header.epoch == name_.epoch,
              "a chunk's header matches the transfer that receives it");
-  DWCP_CHECK(header.codec() == Codec::kNone || landing.records != nullptr,
+  DWCP_CHECK(header.codec() == Codec::kNone || decoded_chunk.records != nullptr,
              "a chunk is decoded before it is written");
   // Before the pages are verified, so that the peer cannot change them afterwards.
   CloseWindow(header.seq);
   Arrival chunk;
   chunk.seq = header.seq;
-  const std::shared_ptr<StorageReader> storage = landing.records == nullptr ? nullptr : Storage();
+  const std::shared_ptr<StorageReader> storage =
+      decoded_chunk.records == nullptr ? nullptr : Storage();
   {
-    Engine::Outside outside(link_->engine());
+    Engine::Unlocked unlocked(link_->engine());
     chunk.map.assign(buffer->map(), buffer->map() + header.map_entries);
     std::vector<ContentHash> stored_names;
-    const bool is_plain = landing.records == nullptr;
-    const bool is_direct = header.type == FrameType::kChunkDirect;
-    const uint8_t* source = is_plain ? buffer->payload : landing.records;
+    const bool is_plain = decoded_chunk.records == nullptr;
+    const bool is_zero_copy = header.type == FrameType::kChunkZeroCopy;
+    const uint8_t* source = is_plain ? buffer->payload : decoded_chunk.records;
     const uint8_t* const source_end =
-        source + (is_direct ? header.encoded_bytes : header.raw_bytes);
+        source + (is_zero_copy ? header.encoded_bytes : header.raw_bytes);
     for (uint32_t i = 0; i < header.map_entries; i++) {
       const MapEntry entry = buffer->map()[i];
       const uint64_t end = entry.first_page + uint64_t{entry.count()};
-      if (MayLack(entry.kind())) {
+      if (MayBeMissing(entry.kind())) {
         DWCP_CHECK(!is_plain, "records are checked before they are written");
         for (uint64_t page = entry.first_page; page < end; page++) {
-          uint8_t* built = landing.decoder->page();
-          Landed landed;
+          uint8_t* built = decoded_chunk.decoder->page();
+          WriteResult write_result;
           if (entry.kind() == EntryKind::kKnown) {
             ContentHash hash;
             std::memcpy(hash.data(), source, hash.size());
@@ -202,30 +204,30 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
               stored_names.push_back(hash);
               continue;
             }
-            landed = LandKnown(header.seq, page, hash, built);
+            write_result = WriteCachedPage(header.seq, page, hash, built);
           } else if (entry.kind() == EntryKind::kCopy) {
-            landed = LandCopy(header.seq, page, ReadCopy(source), built);
+            write_result = WriteCopiedPage(header.seq, page, ReadCopy(source), built);
             source += kCopyBytes;
           } else {
             const DeltaRecord delta = ReadDelta(source);
-            landed = LandDelta(header.seq, page, delta, built);
+            write_result = WriteDeltaPage(header.seq, page, delta, built);
             source += kDeltaHeaderBytes + delta.bytes;
           }
-          chunk.Count(page, landed);
+          chunk.Count(page, write_result);
         }
         continue;
       }
       for (uint64_t first = entry.first_page; first < end;) {
         const uint64_t next = std::min(end, (first / kStripePages + 1) * kStripePages);
-        if (is_direct && !entry.zero()) {
+        if (is_zero_copy && !entry.zero()) {
           chunk.admitted += TakeWritten(header.seq, first, next, source, &chunk.missing);
-          source += (next - first) * kDirectRecordBytes;
+          source += (next - first) * kZeroCopyRecordBytes;
           first = next;
           continue;
         }
         DWCP_CHECK(entry.zero() || source + (next - first) * kPageBytes <= source_end,
                    "pages come from within their chunk");
-        chunk.admitted += LandRun(header.seq, first, next, entry.zero(), source);
+        chunk.admitted += WriteRunIfNewer(header.seq, first, next, entry.zero(), source);
         if (!entry.zero()) source += (next - first) * kPageBytes;
         first = next;
       }
@@ -234,12 +236,12 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing
                "all records of a chunk are consumed before it is acknowledged");
     if (!chunk.stored.empty()) BeginReading(storage.get(), std::move(stored_names), &chunk);
   }
-  counters_.landed_bytes += header.raw_bytes;
-  if (header.type != FrameType::kChunkDirect) {
+  counters_.written_bytes += header.raw_bytes;
+  if (header.type != FrameType::kChunkZeroCopy) {
     link_->counters().region_copied_bytes += header.raw_bytes;
   } else if (!header.pages_follow()) {
-    link_->counters().direct_landed_bytes += header.raw_bytes;
-    link_->counters().direct_refused_pages += chunk.missing.size();
+    link_->counters().zero_copy_written_bytes += header.raw_bytes;
+    link_->counters().zero_copy_refused_pages += chunk.missing.size();
   }
   if (chunk.read == nullptr) {
     Finish(chunk);
@@ -255,23 +257,23 @@ void PageReceiver::Finish(const Arrival& chunk) {
         "ERR_DWCP_STORAGE",
         std::string("cannot write to the disk image at the destination: ") + std::strerror(error));
   }
-  uint64_t named = 0;
+  uint64_t listed_pages = 0;
   for (const MapEntry entry : chunk.map) {
-    named += entry.count();
-    news_.AddRange(entry.first_page, entry.count());
+    listed_pages += entry.count();
+    received_pages_.AddRange(entry.first_page, entry.count());
   }
-  counters_.landed_pages += chunk.admitted;
+  counters_.written_pages += chunk.admitted;
   counters_.refused_pages += chunk.missing.size();
-  counters_.stale_pages += named - chunk.admitted - chunk.missing.size();
+  counters_.stale_pages += listed_pages - chunk.admitted - chunk.missing.size();
   // Record the pages that could not be decoded first, so that the chunk's acknowledgement counts
   // them.
   for (const uint32_t page : chunk.missing) refusals_.Add(page);
-  core_.Landed(chunk.seq);
+  core_.MarkWritten(chunk.seq);
 }
 
-void PageReceiver::TakeLanded(PageSet* pages) {
-  pages->Union(news_);
-  news_.Clear();
+void PageReceiver::TakeReceivedPages(PageSet* pages) {
+  pages->Union(received_pages_);
+  received_pages_.Clear();
 }
 
 void PageReceiver::Fail(const std::string& code, const std::string& message) {

@@ -38,7 +38,8 @@ PageSender::PageSender(Link* link, int handle, TransferName name, uint64_t windo
       digester_(std::move(digester)),
       batches_(region_->page_count()) {
   if (queue_ == nullptr) return;
-  queue_watch_ = BellWatch::Open(link->engine(), queue_->sender_bell(), [link] { link->Kick(); });
+  queue_watch_ =
+      WakeupWatch::Open(link->engine(), queue_->sender_wakeup(), [link] { link->Kick(); });
   if (queue_watch_ == nullptr) Fail("ERR_DWCP_LIMIT", "the agent is out of file descriptors");
 }
 
@@ -64,10 +65,10 @@ void PageSender::Refill() {
 
 void PageSender::AddBatch(const PageSet& pages) {
   const uint64_t streams = std::max<uint64_t>(1, link_->streams().size());
-  const uint64_t share_pages =
+  const uint64_t slice_pages =
       batches_.empty() && EncodesAhead()
           ? std::max(kSpreadPagesMin, (pages.Size() + streams - 1) / streams)
-          : PageBatches::kUnspread;
+          : PageBatches::kNoSliceLimit;
   if (pages.Next(0) >= first_round_page_) {
     first_round_batches_++;
     first_round_page_ = std::max(first_round_page_, pages.End());
@@ -79,7 +80,7 @@ void PageSender::AddBatch(const PageSet& pages) {
     if (index != nullptr) references_ = std::make_unique<SentReferences>(index, page_count());
   }
   if (references_ != nullptr) references_->Queued(pages);
-  batches_.Add(pages, share_pages, core_.next() - 1);
+  batches_.Add(pages, slice_pages, core_.next() - 1);
 }
 
 void PageSender::Tick(uint64_t now_us) {
@@ -111,28 +112,28 @@ uint32_t PageSender::NextChunkBytes() {
     return std::min(most, static_cast<uint32_t>(kSpreadPagesMin * kPageBytes));
   }
   // Only compressible pages gain from a large chunk.
-  const bool gains = EncodesAhead() && random_chunks_ < kRandomChunks;
-  return gains ? most : link_->stream_share().ChunkBytes(most);
+  const bool is_compressible = EncodesAhead() && random_chunks_ < kRandomChunks;
+  return is_compressible ? most : link_->stream_share().ChunkBytes(most);
 }
 
 // Takes as many pages as fit in a chunk, or many more if the last chunk had only zero pages.
-PageSender::Share PageSender::TakeShare(uint32_t chunk_bytes) {
+PageSender::Slice PageSender::TakeSlice(uint32_t chunk_bytes) {
   const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
   return batches_.Take(
       std::max(raw_pages_max, all_zero_ ? kZeroPagesPerChunkMax : pages_per_chunk_));
 }
 
-uint64_t PageSender::Advance(const Share& share, uint64_t page) const {
-  const uint64_t next = share.After(page);
-  if (next < share.end && next != page + 1) PrefetchPage(PageBytes(next));
+uint64_t PageSender::Advance(const Slice& slice, uint64_t page) const {
+  const uint64_t next = slice.After(page);
+  if (next < slice.end && next != page + 1) PrefetchPage(PageBytes(next));
   // The test for a zero page mostly reads one cache line, and would wait for each.
-  if (next + kPagesAhead < share.end) __builtin_prefetch(PageBytes(next + kPagesAhead));
+  if (next + kPagesAhead < slice.end) __builtin_prefetch(PageBytes(next + kPagesAhead));
   return next;
 }
 
-std::shared_ptr<SentPages> PageSender::SentPagesFor(const Share& share) {
+std::shared_ptr<SentPages> PageSender::SentPagesFor(const Slice& slice) {
   // A later round may hold a page that is being resent, and either chunk could record it last.
-  if (share.is_resend && batches_.size() > std::max<uint64_t>(1, first_round_batches_)) {
+  if (slice.is_resend && batches_.size() > std::max<uint64_t>(1, first_round_batches_)) {
     sent_.reset();
   } else if (sent_ == nullptr && region_->coarse()) {
     sent_ = std::make_shared<SentPages>(page_count(), digester_);
@@ -141,9 +142,9 @@ std::shared_ptr<SentPages> PageSender::SentPagesFor(const Share& share) {
 }
 
 // SentPages must hash the very bytes that are sent, so a coarse region needs them in the buffer.
-Holds PageSender::BufferFor(const Stream* stream) const {
+PayloadKind PageSender::BufferFor(const Stream* stream) const {
   const bool by_reference = link_->keys() != nullptr && !stream->by_rdma() && !region_->coarse();
-  return by_reference ? Holds::kCiphertext : Holds::kAnything;
+  return by_reference ? PayloadKind::kCiphertext : PayloadKind::kAnything;
 }
 
 bool PageSender::Build(Buffer* buffer, Stream* stream) {
@@ -152,14 +153,14 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   // and freed outside the engine's lock.
   std::shared_ptr<Baselines> baselines = std::move(baselines_);
   pages_per_chunk_ = 0;
-  if (MayBuildDirect(stream)) {
-    BuildDirect(buffer, stream);
+  if (MayBuildZeroCopy(stream)) {
+    BuildZeroCopy(buffer, stream);
     return true;
   }
   const uint32_t chunk_bytes = NextChunkBytes();
-  const Share share = TakeShare(chunk_bytes);
-  const std::shared_ptr<SentPages> sent = SentPagesFor(share);
-  const bool may_skip = sent != nullptr && !share.is_resend;
+  const Slice slice = TakeSlice(chunk_bytes);
+  const std::shared_ptr<SentPages> sent = SentPagesFor(slice);
+  const bool may_skip = sent != nullptr && !slice.is_resend;
   uint32_t unchanged = 0;
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, stream->id());
   Keep(seq, buffer);
@@ -170,22 +171,22 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   PageCrc* page_crcs = link_->keys() == nullptr ? stream->loop()->page_crcs() : nullptr;
   DWCP_CHECK(chunk_bytes <= buffer->capacity, "staging holds the pages of a chunk");
   EncodedPages built;
-  uint64_t page = share.first;
+  uint64_t page = slice.first;
   {
-    Engine::Outside outside(link_->engine());
+    Engine::Unlocked unlocked(link_->engine());
     baselines.reset();
     MapWriter map(buffer->map());
-    while (page < share.end && built.whole < raw_pages_max && !map.full()) {
-      const uint64_t next = Advance(share, page);
+    while (page < slice.end && built.whole < raw_pages_max && !map.full()) {
+      const uint64_t next = Advance(slice, page);
       if (IsZeroPage(PageBytes(page))) {
         if (sent) sent->Forget(page);
         map.Add(page, true);
         built.zero++;
-      } else if (may_skip && page != share.first && sent->IsUnchanged(page, PageBytes(page))) {
+      } else if (may_skip && page != slice.first && sent->IsUnchanged(page, PageBytes(page))) {
         // Skip a page that is unchanged since it was last sent. The first page is never skipped,
         // because a chunk must not be empty.
         unchanged++;
-      } else if (buffer->holds == Holds::kCiphertext) {
+      } else if (buffer->payload_kind == PayloadKind::kCiphertext) {
         buffer->sources.push_back(PageBytes(page));
         built.whole++;
         map.Add(page, false);
@@ -194,7 +195,7 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
         // The guest goes on writing, so everything else reads this copy.
         std::memcpy(copy, PageBytes(page), kPageBytes);
         if (page_crcs != nullptr) page_crcs[built.whole] = CrcOfPage(copy);
-        if (sent) sent->Note(page, copy);
+        if (sent) sent->Record(page, copy);
         built.whole++;
         map.Add(page, false);
       }
@@ -203,14 +204,14 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
     buffer->payload_bytes = buffer->raw_bytes = built.whole * kPageBytes;
     buffer->page_count = built.pages() + unchanged;
     buffer->may_sources_change = queue_ == nullptr;
-    if (buffer->holds == Holds::kCiphertext) map.MakeEven();
-    Seal(buffer, seq, FrameType::kChunkPages, map.count(), 0, page_crcs, link_->keys());
+    if (buffer->payload_kind == PayloadKind::kCiphertext) map.MakeEven();
+    FinishFrame(buffer, seq, FrameType::kChunkPages, map.count(), 0, page_crcs, link_->keys());
   }
   core_.Built(seq, buffer->frame_bytes());
   link_->counters().region_copied_bytes += buffer->raw_bytes;
   counters_.duplicate_pages += unchanged;
   Count(built);
-  batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
+  batches_.Built(slice, page, buffer->refusable_pages, core_.next() - 1);
   return true;
 }
 
@@ -228,11 +229,11 @@ bool PageSender::AwaitsContent() {
   if (content_settled_) return false;
   const uint64_t now_us = Engine::NowUs();
   if (content_since_us_ == 0) content_since_us_ = now_us;
-  if (link_->content().Awaits(name_, content_since_us_, now_us)) return true;
+  if (link_->content().IsAwaitingSummary(name_, content_since_us_, now_us)) return true;
   content_settled_ = true;
   // The peer sent a list of the pages in its cache. Count that list as part of this transfer's
   // network traffic.
-  wire_bytes_ += link_->content().HeardBytes(name_);
+  wire_bytes_ += link_->content().ReceivedSummaryBytes(name_);
   return false;
 }
 
@@ -242,10 +243,10 @@ bool PageSender::MayEncode() {
   const bool is_storage_full = references_ != nullptr && references_->is_full();
   const size_t ahead_max = is_storage_full ? 1 : link_->ahead_max();
   if (batches_.pending_pages() == 0) chunks_in_a_row_ = 0;
-  if (!has_work || !batches_.MayName()) return false;
-  const bool has_room = ready_.size() + encoding_ < ahead_max && HasRoom();
-  if (!has_room && !is_storage_full) was_link_full_ = true;
-  return has_room;
+  if (!has_work || !batches_.MaySendRefusable()) return false;
+  const bool has_capacity = ready_.size() + encoding_ < ahead_max && HasCapacity();
+  if (!has_capacity && !is_storage_full) was_link_full_ = true;
+  return has_capacity;
 }
 
 uint64_t PageSender::backlog_bytes() const {
@@ -272,26 +273,27 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const uint64_t backlog = backlog_bytes();
   // Encoders that are faster than the link would have gained a lead by now.
   if (2 * backlog > chooser.lead_bytes()) chunks_in_a_row_ = 0;
-  if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max()) chooser.Steer(was_link_full_);
+  if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max())
+    chooser.AdjustBias(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;
   const CodecTrial trial = chooser.Next(backlog);
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
-  const Share share = TakeShare(chunk_bytes);
+  const Slice slice = TakeSlice(chunk_bytes);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
   const EncodeContext context{baselines.get(),    &filter,         seq,
-                              core_.cumulative(), share.is_resend, chooser.has_time()};
+                              core_.cumulative(), slice.is_resend, chooser.has_time()};
   EncodedPages built;
-  uint64_t page = share.first;
+  uint64_t page = slice.first;
   uint64_t cpu_us, took_us;
   {
     Engine::Detached detached(link_->engine(), this);
     const uint64_t start_cpu_us = ThreadUs(), start_us = Engine::NowUs();
     encoder->Begin(buffer->map(), chunk_bytes, context);
-    while (page < share.end && !encoder->full()) {
-      const uint64_t next = Advance(share, page);
+    while (page < slice.end && !encoder->full()) {
+      const uint64_t next = Advance(slice, page);
       filter.At(page);
       encoder->Add(page, PageBytes(page));
       page = next;
@@ -300,9 +302,9 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     buffer->payload_bytes = built.encoded_bytes;
     buffer->raw_bytes = built.raw_bytes;
     buffer->page_count = built.pages();
-    buffer->named_pages = built.named();
-    Seal(buffer, seq, FrameType::kChunkPages, built.map_entries,
-         static_cast<uint32_t>(built.codec) << kCodecShift, nullptr, keys);
+    buffer->refusable_pages = built.refusable();
+    FinishFrame(buffer, seq, FrameType::kChunkPages, built.map_entries,
+                static_cast<uint32_t>(built.codec) << kCodecShift, nullptr, keys);
     cpu_us = ThreadUs() - start_cpu_us;
     took_us = Engine::NowUs() - start_us;
   }
@@ -317,32 +319,32 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
     chooser.Encoded(trial, built.Cost(cpu_us), built.RivalCost(cpu_us), took_us);
   }
   const uint32_t pages = built.pages();
-  pages_per_chunk_ = page < share.end ? pages : std::min(pages * 2, kEncodedPagesPerChunkMax);
+  pages_per_chunk_ = page < slice.end ? pages : std::min(pages * 2, kEncodedPagesPerChunkMax);
   core_.Ready(seq, buffer->frame_bytes());
   ready_.push_back(seq);
   if (references_ != nullptr) references_->Built(filter, built, buffer);
   Count(built);
-  batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
+  batches_.Built(slice, page, buffer->refusable_pages, core_.next() - 1);
   link_->KickOne();
 }
 
 bool PageSender::OnRefused(uint64_t first, const uint32_t* pages, size_t count) {
   if (failed_) return true;
-  if (first > refusals_heard() + 1) {
+  if (first > refusals_received() + 1) {
     if (early_refusals_.size() < kEarlyRefusalsMax)
       early_refusals_[first].assign(pages, pages + count);
     return true;
   }
-  const auto heard = [this](uint32_t page) {
+  const auto on_refusal = [this](uint32_t page) {
     if (baselines_ != nullptr) baselines_->Forget(page);
     if (references_ != nullptr && references_->Refused(page)) return;
     if (link_->filter() != nullptr) link_->filter()->Refused();
   };
-  bool possible = batches_.Refused(first, pages, count, heard);
+  bool possible = batches_.Refused(first, pages, count, on_refusal);
   for (auto next = early_refusals_.begin();
-       possible && next != early_refusals_.end() && next->first <= refusals_heard() + 1;
+       possible && next != early_refusals_.end() && next->first <= refusals_received() + 1;
        next = early_refusals_.erase(next)) {
-    possible = batches_.Refused(next->first, next->second.data(), next->second.size(), heard);
+    possible = batches_.Refused(next->first, next->second.data(), next->second.size(), on_refusal);
   }
   link_->Kick();
   return possible;
@@ -350,15 +352,15 @@ bool PageSender::OnRefused(uint64_t first, const uint32_t* pages, size_t count) 
 
 void PageSender::Released(const Buffer& buffer) {
   counters_.acked_bytes += uint64_t{buffer.page_count} * kPageBytes;
-  batches_.Released(buffer.page_count, buffer.named_pages);
+  batches_.Released(buffer.page_count, buffer.refusable_pages);
   if (references_ != nullptr) references_->Released(buffer);
-  if (buffer.is_zero_copy()) batches_.DirectEnded();
+  if (buffer.is_zero_copy()) batches_.EndZeroCopy();
 }
 
 void PageSender::Advanced() {
-  size_t landed = batches_.TakeLanded(core_.cumulative());
-  if (queue_ != nullptr) return queue_->Acknowledge(landed);
-  for (; landed > 0; landed--) {
+  size_t completed_batches = batches_.TakeCompletedBatches(core_.cumulative());
+  if (queue_ != nullptr) return queue_->Acknowledge(completed_batches);
+  for (; completed_batches > 0; completed_batches--) {
     if (first_round_batches_ > 0) first_round_batches_--;
     link_->engine()->Emit(Event{"batchAcked", handle_, "", "", 0, {}, {}});
   }

@@ -47,11 +47,11 @@ size_t PipeSender::Write(const std::vector<iovec>& pieces) {
   Keep(seq, buffer);
   size_t size;
   {
-    Engine::Outside outside(link_->engine());
+    Engine::Unlocked unlocked(link_->engine());
     size = Gather(pieces, buffer->payload, capacity);
     DWCP_CHECK(size > 0, "a write to a pipe has bytes");
     buffer->payload_bytes = buffer->raw_bytes = static_cast<uint32_t>(size);
-    Seal(buffer, seq, FrameType::kChunkBytes, 0, 0, nullptr, link_->keys());
+    FinishFrame(buffer, seq, FrameType::kChunkBytes, 0, 0, nullptr, link_->keys());
   }
   buffer->writers--;
   if (failed_) {
@@ -87,7 +87,7 @@ const char* PipeReceiver::Check(const FrameHeader& header, Buffer*) {
   return has_bytes ? nullptr : "received a chunk without bytes for a pipe";
 }
 
-bool PipeReceiver::Take(const FrameHeader& header, Buffer* buffer, const Landing&) {
+bool PipeReceiver::Take(const FrameHeader& header, Buffer* buffer, const DecodedChunk&) {
   if (failed_) return false;
   DWCP_CHECK(held_[header.seq % kOutstandingMax] == nullptr, "no unread chunk is overwritten");
   held_[header.seq % kOutstandingMax] = buffer;
@@ -104,7 +104,7 @@ size_t PipeReceiver::Read(uint8_t* into, size_t capacity) {
     const Buffer* chunk = Next();
     const size_t count = std::min(capacity - size, chunk->payload_bytes - read_bytes_);
     {
-      Engine::Outside outside(link_->engine());
+      Engine::Unlocked unlocked(link_->engine());
       std::memcpy(into + size, chunk->payload + read_bytes_, count);
     }
     size += count;
@@ -112,7 +112,7 @@ size_t PipeReceiver::Read(uint8_t* into, size_t capacity) {
     if (read_bytes_ < chunk->payload_bytes) break;
     read_bytes_ = 0;
     link_->pool().Give(std::exchange(Next(), nullptr));
-    core_.Landed(core_.cumulative() + 1);
+    core_.MarkWritten(core_.cumulative() + 1);
   }
   is_awaited_ = size == 0;
   if (core_.cumulative() == before) return size;

@@ -45,7 +45,7 @@ class PipeReceiver final : public Receiver {
   // a chunk acknowledged. Call it in a Turn. It releases the lock while it copies.
   size_t Read(uint8_t* into, size_t capacity);
   const char* Check(const FrameHeader& header, Buffer* buffer) override;
-  bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
+  bool Take(const FrameHeader& header, Buffer* buffer, const DecodedChunk& decoded_chunk) override;
   void Fail(const std::string& code, const std::string& message) override;
 
  private:

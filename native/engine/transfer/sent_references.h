@@ -62,7 +62,7 @@ class SentReferences {
 
  private:
   // The upper bound leaves room below the limit at which the sender would stop altogether.
-  static constexpr uint64_t kWindowPagesMin = 512, kWindowPagesMax = kNamedPagesMax * 3 / 4;
+  static constexpr uint64_t kWindowPagesMin = 512, kWindowPagesMax = kRefusablePagesMax * 3 / 4;
   // Makes no more references, and frees the index.
   void End();
   // What a page takes on the wire if it is sent in full.

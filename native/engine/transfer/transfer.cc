@@ -9,17 +9,19 @@ namespace dwcp {
 bool Sender::MayPull() {
   if (failed_) return false;
   if (core_.has_reinjection() || !ready_.empty()) return true;
-  return !EncodesAhead() && HasWork() && HasRoom();
+  return !EncodesAhead() && HasWork() && HasCapacity();
 }
 
-bool Sender::WantsRoom() {
+bool Sender::IsBlockedByWindow() {
   if (failed_) return false;
   if (core_.has_reinjection()) return true;
-  return HasWork() && (!EncodesAhead() || !HasRoom());
+  return HasWork() && (!EncodesAhead() || !HasCapacity());
 }
 
 // A chunk's size is unknown until the chunk is built, so the check assumes the largest size.
-bool Sender::HasRoom() const { return core_.MayStage(kChunkFrameOverhead + link_->chunk_bytes()); }
+bool Sender::HasCapacity() const {
+  return core_.MayStage(kChunkFrameOverhead + link_->chunk_bytes());
+}
 
 Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
   if (!MayPull()) return nullptr;
@@ -77,7 +79,7 @@ bool Sender::OnAck(const AckState& ack) {
     buffer->released = true;
     if (buffer->writers == 0) link_->pool().Give(buffer);
   });
-  Heard(ack);
+  OnAckState(ack);
   if (core_.cumulative() != before) Advanced();
   return possible;
 }
@@ -92,9 +94,9 @@ void Sender::Drop() {
   }
 }
 
-void Sender::Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries,
-                  uint32_t flags, const PageCrc* page_crcs,
-                  const std::shared_ptr<LinkKeys>& keys) const {
+void Sender::FinishFrame(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries,
+                         uint32_t flags, const PageCrc* page_crcs,
+                         const std::shared_ptr<LinkKeys>& keys) const {
   DWCP_CHECK(map_entries <= kMapEntriesMax && buffer->payload_bytes <= buffer->capacity,
              "a chunk fits its buffer");
   FrameHeader header{};
@@ -103,14 +105,15 @@ void Sender::Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_ent
   header.transfer_id = name_.id;
   header.seq = seq;
   header.map_entries = map_entries;
-  header.flags = flags | (keys == nullptr ? 0 : kSealed);
+  header.flags = flags | (keys == nullptr ? 0 : kEncrypted);
   header.raw_bytes = buffer->raw_bytes;
   header.encoded_bytes = buffer->payload_bytes;
-  header.body_bytes = map_entries * 8 + buffer->payload_bytes + (keys == nullptr ? 0 : kSealBytes);
+  header.body_bytes =
+      map_entries * 8 + buffer->payload_bytes + (keys == nullptr ? 0 : kEncryptionOverheadBytes);
   buffer->meta_bytes = kHeaderBytes + map_entries * 8;
   WriteHeader(buffer->header(), header);
   if (keys != nullptr) {
-    buffer->Seal(std::shared_ptr<Sealer>(keys, &keys->sealer));
+    buffer->Encrypt(std::shared_ptr<Encryptor>(keys, &keys->encryptor));
     return;
   }
   uint32_t crc = HeaderCrc(buffer->header());

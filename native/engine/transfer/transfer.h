@@ -13,15 +13,15 @@
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
 #include "core/link_core.h"
-#include "core/owed_pages.h"
 #include "core/page_batches.h"
 #include "core/refusal_log.h"
+#include "core/refused_pages.h"
 #include "crypto/link_keys.h"
-#include "engine/bell_watch.h"
 #include "engine/pollable.h"
 #include "engine/transfer/sent_references.h"
 #include "engine/transfer/staging.h"
 #include "engine/transfer/transfer_name.h"
+#include "engine/wakeup_watch.h"
 #include "memory/page_digests.h"
 #include "memory/page_queue.h"
 #include "memory/page_set.h"
@@ -41,12 +41,12 @@ struct SendCounters {
 };
 
 struct ReceiveCounters {
-  uint64_t landed_pages = 0, stale_pages = 0, landed_bytes = 0, local_bytes = 0, wire_bytes = 0;
+  uint64_t written_pages = 0, stale_pages = 0, written_bytes = 0, local_bytes = 0, wire_bytes = 0;
   uint64_t refused_pages = 0;
 };
 
 // The decoded records of a verified chunk. `records` is null if the chunk needed no decoding.
-struct Landing {
+struct DecodedChunk {
   const uint8_t* records = nullptr;
   PageDecoder* decoder = nullptr;
 };
@@ -71,7 +71,7 @@ class Sender {
   virtual uint64_t waiting_bytes() const { return 0; }
   bool OnAck(const AckState& ack);
   // Whether there is data to send that only the window is holding back.
-  bool WantsRoom();
+  bool IsBlockedByWindow();
   // Whether an encoder thread could start building a chunk for this sender now.
   virtual bool MayEncode() { return false; }
   // Builds one chunk ahead of the streams. A worker calls it with the lock held, after MayEncode
@@ -84,7 +84,7 @@ class Sender {
   // Handles a list of pages that the receiver could not rebuild from a delta or a cache reference,
   // and that must be resent in full. Returns false if the list violates the protocol.
   virtual bool OnRefused(uint64_t, const uint32_t*, size_t) { return false; }
-  virtual uint64_t refusals_heard() const { return 0; }
+  virtual uint64_t refusals_received() const { return 0; }
   // This sender's chunks travel over the link's oldest stream only, however the link is tuned.
   void UseOneStream() { one_stream_ = true; }
   bool uses_one_stream() const { return one_stream_; }
@@ -92,9 +92,10 @@ class Sender {
   virtual bool probes() const { return false; }
   uint32_t StreamDown(int stream) { return core_.StreamDown(stream); }
   // After an RDMA stream fails, its zero-copy chunks are not resent while its writes may still
-  // arrive. HoldsBack says whether there are such chunks, and Settled queues them for resending.
-  uint32_t Settled(int stream) { return core_.Settled(stream); }
-  bool HoldsBack(int stream) const { return !failed_ && core_.HoldsBack(stream); }
+  // arrive. HasHeldChunks says whether there are such chunks, and ReleaseHeldChunks queues them for
+  // resending.
+  uint32_t ReleaseHeldChunks(int stream) { return core_.ReleaseHeldChunks(stream); }
+  bool HasHeldChunks(int stream) const { return !failed_ && core_.HasHeldChunks(stream); }
   // Converts a zero-copy chunk whose window the peer did not register. Releases the lock meanwhile.
   virtual void WindowRefused(Buffer*, Stream*) {}
   virtual void Fail(const std::string& code, const std::string& message) = 0;
@@ -108,22 +109,23 @@ class Sender {
  protected:
   friend class Engine;
   virtual bool HasWork() = 0;
-  virtual void Heard(const AckState&) {}
+  virtual void OnAckState(const AckState&) {}
   // Converts a zero-copy chunk into an ordinary one. Releases the lock meanwhile.
   virtual void Copy(Buffer*, Stream*) {}
-  virtual Holds BufferFor(const Stream*) const { return Holds::kAnything; }
+  virtual PayloadKind BufferFor(const Stream*) const { return PayloadKind::kAnything; }
   // Builds the next chunk in `buffer`, numbers it and frames it. Returns false if there was nothing
   // to send. May release the lock, so other threads may be building at the same time.
   virtual bool Build(Buffer* buffer, Stream* stream) = 0;
   virtual void Released(const Buffer& buffer) = 0;
   virtual void Advanced() = 0;  // called when the cumulative acknowledgement advances
-  bool HasRoom() const;
+  bool HasCapacity() const;
   // Records the buffer as chunk `seq`, and keeps it until it is acknowledged.
   void Keep(uint64_t seq, Buffer* buffer);
   // Writes the frame header, then encrypts the chunk or, without keys, computes its CRC.
   // `page_crcs` are the CRCs of an uncompressed chunk's pages if already known, or null.
-  void Seal(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries, uint32_t flags,
-            const PageCrc* page_crcs, const std::shared_ptr<LinkKeys>& keys) const;
+  void FinishFrame(Buffer* buffer, uint64_t seq, FrameType type, uint32_t map_entries,
+                   uint32_t flags, const PageCrc* page_crcs,
+                   const std::shared_ptr<LinkKeys>& keys) const;
 
   Link* link_;
   int handle_;
@@ -154,12 +156,12 @@ class PageSender final : public Sender {
   bool MayEncode() override;
   void EncodeAhead(PageEncoder* encoder) override;
   bool OnRefused(uint64_t first, const uint32_t* pages, size_t count) override;
-  uint64_t refusals_heard() const override { return batches_.refusals_heard(); }
+  uint64_t refusals_received() const override { return batches_.refusals_received(); }
   void Tick(uint64_t now_us) override;
   uint64_t waiting_bytes() const override { return references_ ? references_->waiting_bytes() : 0; }
 
  private:
-  using Share = PageBatches::Share;
+  using Slice = PageBatches::Slice;
   bool sends_pages() const override { return true; }
   void AddBatch(const PageSet& pages);
   // Takes the next batch from the region's queue, once the last one is in chunks.
@@ -169,17 +171,17 @@ class PageSender final : public Sender {
   }
   bool HasWork() override;
   bool EncodesAhead() const override;
-  void Heard(const AckState& ack) override { batches_.Told(ack.refused); }
-  Holds BufferFor(const Stream* stream) const override;
+  void OnAckState(const AckState& ack) override { batches_.SetReportedRefusals(ack.refused); }
+  PayloadKind BufferFor(const Stream* stream) const override;
   bool Build(Buffer* buffer, Stream* stream) override;
-  bool MayBuildDirect(Stream* stream);
-  void BuildDirect(Buffer* buffer, Stream* stream);
+  bool MayBuildZeroCopy(Stream* stream);
+  void BuildZeroCopy(Buffer* buffer, Stream* stream);
   void Copy(Buffer* buffer, Stream* stream) override;
-  Share TakeShare(uint32_t chunk_bytes);
-  // Returns the page that follows `page` in the share, and starts fetching it.
-  uint64_t Advance(const Share& share, uint64_t page) const;
-  // Where a chunk built from this share must record its pages, or null.
-  std::shared_ptr<SentPages> SentPagesFor(const Share& share);
+  Slice TakeSlice(uint32_t chunk_bytes);
+  // Returns the page that follows `page` in the slice, and starts fetching it.
+  uint64_t Advance(const Slice& slice, uint64_t page) const;
+  // Where a chunk built from this slice must record its pages, or null.
+  std::shared_ptr<SentPages> SentPagesFor(const Slice& slice);
   // How large the next chunk may be before it is encoded.
   uint32_t NextChunkBytes();
   void Count(const EncodedPages& built);
@@ -193,7 +195,7 @@ class PageSender final : public Sender {
 
   std::shared_ptr<Region> region_;
   PageQueue* const queue_;  // the region's; null if the caller sends the batches
-  std::unique_ptr<BellWatch> queue_watch_;
+  std::unique_ptr<WakeupWatch> queue_watch_;
   const PageDigester digester_;
   uint64_t content_since_us_ = 0;  // when the wait for the cache summary began
   bool content_settled_ = false;
@@ -241,14 +243,15 @@ class Receiver {
   virtual const char* Check(const FrameHeader& header, Buffer* buffer) = 0;
   // Writes a new, verified chunk to its destination. Returns true if the receiver keeps `buffer`,
   // and false if the caller may reuse it. May release the engine's lock meanwhile.
-  virtual bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) = 0;
+  virtual bool Take(const FrameHeader& header, Buffer* buffer,
+                    const DecodedChunk& decoded_chunk) = 0;
   RefusalLog& refusals() { return refusals_; }
   virtual void Tick(uint64_t) {}
   // The size of the region into which this stream may send zero-copy chunks, or 0 if it may not.
-  virtual uint64_t DirectBytes(const Stream*) const { return 0; }
+  virtual uint64_t ZeroCopyBytes(const Stream*) const { return 0; }
   // Registers the pages that chunk `seq` is about to write by RDMA, until that chunk arrives or the
   // stream closes. On failure, returns nothing and sets `why`. Releases the lock meanwhile.
-  virtual std::optional<DirectGrant> OpenWindow(Stream*, uint64_t /*seq*/, Window, std::string*) {
+  virtual std::optional<ZeroCopyGrant> OpenWindow(Stream*, uint64_t /*seq*/, Window, std::string*) {
     return {};
   }
   // Call once the stream's queue pair is destroyed.
@@ -281,25 +284,27 @@ class PageReceiver final : public Receiver {
   void Tick(uint64_t now_us) override;
   bool takes_pages() const override { return true; }
   // Allows zero-copy writes into the region, if the link and the device support them.
-  void TakeWrites() { takes_writes_ = true; }
+  void AllowZeroCopyWrites() { allows_zero_copy_writes_ = true; }
   // Declares that the region holds only zeros.
   void StartEmpty() { starts_empty_ = true; }
-  uint64_t DirectBytes(const Stream* stream) const override;
-  std::optional<DirectGrant> OpenWindow(Stream* stream, uint64_t seq, Window window,
-                                        std::string* why) override;
+  uint64_t ZeroCopyBytes(const Stream* stream) const override;
+  std::optional<ZeroCopyGrant> OpenWindow(Stream* stream, uint64_t seq, Window window,
+                                          std::string* why) override;
   void CloseWindows(int stream) override;
   ssize_t ReadInPlace(int socket, const FrameHeader& header, const MapEntry* map,
                       size_t offset) override;
   bool Revoke() override;
   bool revoked() const override { return revoked_; }
   const char* Check(const FrameHeader& header, Buffer* buffer) override;
-  bool Take(const FrameHeader& header, Buffer* buffer, const Landing& landing) override;
+  bool Take(const FrameHeader& header, Buffer* buffer, const DecodedChunk& decoded_chunk) override;
   void Fail(const std::string& code, const std::string& message) override;
   const PageDigests& digests() const { return digests_; }
   // Adds to `pages` every page received since the last call, even if that version was stale.
-  void TakeLanded(PageSet* pages);
+  void TakeReceivedPages(PageSet* pages);
   // Whether every chunk up to `seq` is written and every refused page has been received again.
-  bool HasLanded(uint64_t seq) const { return core_.cumulative() >= seq && owed_.empty(); }
+  bool HasWrittenUpTo(uint64_t seq) const {
+    return core_.cumulative() >= seq && refused_pages_.empty();
+  }
 
  private:
   // Several threads write chunks at once. A thread holds a page's striped lock from the version
@@ -317,7 +322,8 @@ class PageReceiver final : public Receiver {
   bool Admit(uint64_t page, uint64_t seq);
   // Writes the consecutive pages [first, end), which must share one lock (see StripeOf). Skips
   // pages that already have a newer version, and returns the number written.
-  uint32_t LandRun(uint64_t seq, uint64_t first, uint64_t end, bool zero, const uint8_t* source);
+  uint32_t WriteRunIfNewer(uint64_t seq, uint64_t first, uint64_t end, bool zero,
+                           const uint8_t* source);
   // These two require the pages' lock.
   void ClearRun(uint64_t first, uint64_t end);
   void WriteRun(uint64_t first, uint64_t end, const uint8_t* bytes);
@@ -326,19 +332,20 @@ class PageReceiver final : public Receiver {
   uint32_t TakeWritten(uint64_t seq, uint64_t first, uint64_t end, const uint8_t* records,
                        std::vector<uint32_t>* missing);
 
-  enum class Landed { kHere, kStale, kMissing };
+  enum class WriteResult { kWritten, kStale, kMissing };
   // Requires the page's lock. `built` is the rebuilt page, or null if its base or content is
   // missing.
-  Landed LandBuilt(uint64_t seq, uint64_t page, const uint8_t* built, PageDigest digest);
-  Landed LandDelta(uint64_t seq, uint64_t page, const DeltaRecord& delta, uint8_t* built);
-  Landed LandCopy(uint64_t seq, uint64_t page, const CopyRecord& copy, uint8_t* built);
-  Landed LandKnown(uint64_t seq, uint64_t page, const ContentHash& hash, uint8_t* built);
+  WriteResult WriteRebuiltPage(uint64_t seq, uint64_t page, const uint8_t* built,
+                               PageDigest digest);
+  WriteResult WriteDeltaPage(uint64_t seq, uint64_t page, const DeltaRecord& delta, uint8_t* built);
+  WriteResult WriteCopiedPage(uint64_t seq, uint64_t page, const CopyRecord& copy, uint8_t* built);
+  WriteResult WriteCachedPage(uint64_t seq, uint64_t page, const ContentHash& hash, uint8_t* built);
 
   // A chunk from its arrival until it is acknowledged.
   struct Arrival {
-    void Count(uint64_t page, Landed landed) {
-      if (landed == Landed::kHere) admitted++;
-      if (landed == Landed::kMissing) missing.push_back(static_cast<uint32_t>(page));
+    void Count(uint64_t page, WriteResult write_result) {
+      if (write_result == WriteResult::kWritten) admitted++;
+      if (write_result == WriteResult::kMissing) missing.push_back(static_cast<uint32_t>(page));
     }
     uint64_t seq = 0, admitted = 0;
     std::vector<MapEntry> map;
@@ -351,25 +358,25 @@ class PageReceiver final : public Receiver {
   void Finish(const Arrival& chunk);
   // The shared storage for this transfer. Null if there is none, or no more chunks may wait for it.
   std::shared_ptr<StorageReader> Storage();
-  // These two run without the engine's lock. LandStored refuses the pages that are not read.
+  // These two run without the engine's lock. WriteStoredPages refuses the pages that are not read.
   void BeginReading(StorageReader* storage, std::vector<ContentHash> names, Arrival* chunk);
-  void LandStored(Arrival* chunk);
+  void WriteStoredPages(Arrival* chunk);
   void Wait(Arrival chunk);
-  void OnBell();
+  void OnWakeup();
 
-  // Reading threads share the bell, because they may outlive the engine.
-  std::shared_ptr<const Bell> bell_;
-  std::unique_ptr<BellWatch> bell_watch_;
+  // Reading threads share the wakeup, because they may outlive the engine.
+  std::shared_ptr<const Wakeup> wakeup_;
+  std::unique_ptr<WakeupWatch> wakeup_watch_;
   std::deque<Arrival> waiting_;
   size_t waiting_pages_ = 0;
   std::shared_ptr<Region> region_;
   const PageDigester digester_;
   PageDigests digests_;
-  OwedPages owed_;
-  PageSet news_;
+  RefusedPages refused_pages_;
+  PageSet received_pages_;
   std::array<std::mutex, kStripes> stripes_;
   bool starts_empty_ = false;
-  bool takes_writes_ = false;
+  bool allows_zero_copy_writes_ = false;
   bool revoked_ = false;
   struct OpenedWindow {
     int stream;

@@ -13,39 +13,39 @@ namespace dwcp {
 namespace {
 
 // More than a correct sender has in flight. It bounds the memory for pages that were read.
-constexpr size_t kWaitingPagesMax = 2 * kNamedPagesMax;
+constexpr size_t kWaitingPagesMax = 2 * kRefusablePagesMax;
 
 }  // namespace
 
 std::shared_ptr<StorageReader> PageReceiver::Storage() {
   std::shared_ptr<StorageReader> storage = link_->content().StorageReaderOf(name_);
   if (storage == nullptr || waiting_pages_ > kWaitingPagesMax) return nullptr;
-  if (bell_ != nullptr) return storage;
-  auto bell = std::make_shared<Bell>();
-  bell_watch_ = BellWatch::Open(link_->engine(), *bell, [this] { OnBell(); });
-  if (bell_watch_ == nullptr) return nullptr;
-  bell_ = std::move(bell);
+  if (wakeup_ != nullptr) return storage;
+  auto wakeup = std::make_shared<Wakeup>();
+  wakeup_watch_ = WakeupWatch::Open(link_->engine(), *wakeup, [this] { OnWakeup(); });
+  if (wakeup_watch_ == nullptr) return nullptr;
+  wakeup_ = std::move(wakeup);
   return storage;
 }
 
 void PageReceiver::BeginReading(StorageReader* storage, std::vector<ContentHash> names,
                                 Arrival* chunk) {
-  chunk->read = storage->Read(std::move(names), [bell = bell_] { bell->Ring(); });
+  chunk->read = storage->Read(std::move(names), [wakeup = wakeup_] { wakeup->Signal(); });
   chunk->deadline_us = Engine::NowUs() + storage->timeout_us();
-  if (chunk->read == nullptr) LandStored(chunk);
+  if (chunk->read == nullptr) WriteStoredPages(chunk);
 }
 
 void PageReceiver::Wait(Arrival chunk) {
   waiting_pages_ += chunk.stored.size();
-  if (chunk.read->is_done()) bell_->Ring();
+  if (chunk.read->is_done()) wakeup_->Signal();
   waiting_.push_back(std::move(chunk));
 }
 
 void PageReceiver::Tick(uint64_t now_us) {
-  if (!waiting_.empty() && waiting_.front().deadline_us <= now_us) bell_->Ring();
+  if (!waiting_.empty() && waiting_.front().deadline_us <= now_us) wakeup_->Signal();
 }
 
-void PageReceiver::OnBell() {
+void PageReceiver::OnWakeup() {
   const uint64_t now_us = Engine::NowUs();
   const auto due = std::find_if(waiting_.begin(), waiting_.end(), [now_us](const Arrival& chunk) {
     return chunk.read->is_done() || chunk.deadline_us <= now_us;
@@ -55,23 +55,23 @@ void PageReceiver::OnBell() {
   waiting_.erase(due);
   waiting_pages_ -= chunk.stored.size();
   // One chunk per turn, so that this thread's streams are served in between.
-  if (!waiting_.empty()) bell_->Ring();
+  if (!waiting_.empty()) wakeup_->Signal();
   {
-    Engine::Outside outside(link_->engine());
-    LandStored(&chunk);
+    Engine::Unlocked unlocked(link_->engine());
+    WriteStoredPages(&chunk);
   }
   Finish(chunk);
   link_->AckChanged(this);
   for (Stream* stream : link_->streams()) stream->AcksDue();
 }
 
-void PageReceiver::LandStored(Arrival* chunk) {
+void PageReceiver::WriteStoredPages(Arrival* chunk) {
   for (size_t i = 0; i < chunk->stored.size(); i++) {
     const uint32_t page = chunk->stored[i];
     const uint8_t* bytes = chunk->read == nullptr ? nullptr : chunk->read->Page(i);
-    const PageDigest digest = bytes == nullptr ? kNeverLanded : digester_.Digest(bytes);
+    const PageDigest digest = bytes == nullptr ? kNeverWritten : digester_.Digest(bytes);
     std::lock_guard<std::mutex> lock(StripeOf(page));
-    chunk->Count(page, LandBuilt(chunk->seq, page, bytes, digest));
+    chunk->Count(page, WriteRebuiltPage(chunk->seq, page, bytes, digest));
   }
   chunk->read.reset();
 }

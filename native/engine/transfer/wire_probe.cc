@@ -64,9 +64,9 @@ bool WireProbe::Build(Buffer* buffer, Stream* stream) {
   // No acknowledgement will come, so the stream frees the buffer when it has sent it.
   buffer->writers++;
   buffer->released = true;
-  Engine::Outside outside(link_->engine());
+  Engine::Unlocked unlocked(link_->engine());
   std::memset(buffer->payload, 0, kFillerBytes);
-  Seal(buffer, /*seq=*/1, FrameType::kChunkBytes, 0, 0, nullptr, link_->keys());
+  FinishFrame(buffer, /*seq=*/1, FrameType::kChunkBytes, 0, 0, nullptr, link_->keys());
   return true;
 }
 

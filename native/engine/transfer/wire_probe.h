@@ -12,7 +12,7 @@ class WireProbe final : public Sender {
  public:
   // The link must have a stream.
   WireProbe(Link* link, int handle, uint64_t bytes);
-  // Notes the kernel's latest rate, if more has been delivered since the last call.
+  // Records the kernel's latest rate, if more has been delivered since the last call.
   void Sample();
   // In bytes per second, oldest first.
   const std::vector<uint64_t>& rates() const { return rates_; }

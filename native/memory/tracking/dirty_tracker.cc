@@ -16,7 +16,7 @@ class PagemapTracker : public DirtyTracker {
 
   uint64_t Scan(PageSet* into) override {
     const uint64_t written =
-        written_.Scan(0, page_count_, WrittenPages::Then::kProtect,
+        written_.Scan(0, page_count_, WrittenPages::AfterScan::kProtect,
                       [into](uint64_t first, uint64_t count) { into->AddRange(first, count); });
     if (!is_first_) return written;
     is_first_ = false;

@@ -40,7 +40,7 @@ class DirtyTracker {
   // Adds nothing after the last slice, or without slices.
   virtual Slice TrackNextSlice(PageSet* /*into*/, bool /*skips_holes*/) { return {}; }
   // A scan that waits for the tracked process must not run beside Node's event loop, which waits
-  // for its children too and would take the news of their stop.
+  // for its children too and would consume their stop notifications.
   virtual bool WaitsForProcess() const { return false; }
   // Lets go of the memory, but leaves the process write-protected until the tracker is destroyed.
   // No other call may follow.

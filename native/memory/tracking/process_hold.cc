@@ -21,19 +21,20 @@ namespace {
 
 // A thread stops only when it leaves the kernel, so the wait needs a bound.
 constexpr auto kStopsWithin = std::chrono::seconds(2);
-constexpr timespec kBetweenLooks{0, 20'000};
+constexpr timespec kPollInterval{0, 20'000};
 
 [[noreturn]] void Refused(int error, const char* step) {
   throw std::system_error(error, std::generic_category(), step);
 }
 
-std::string TaskFolder(pid_t pid) { return "/proc/" + std::to_string(pid) + "/task"; }
+std::string TaskDirectory(pid_t pid) { return "/proc/" + std::to_string(pid) + "/task"; }
 
 std::vector<pid_t> ThreadsOf(pid_t pid) {
-  const std::unique_ptr<DIR, int (*)(DIR*)> folder(opendir(TaskFolder(pid).c_str()), closedir);
-  if (!folder) Refused(errno, "listing the threads of the process");
+  const std::unique_ptr<DIR, int (*)(DIR*)> directory(opendir(TaskDirectory(pid).c_str()),
+                                                      closedir);
+  if (!directory) Refused(errno, "listing the threads of the process");
   std::vector<pid_t> threads;
-  while (const dirent* entry = readdir(folder.get())) {
+  while (const dirent* entry = readdir(directory.get())) {
     const pid_t thread = std::atoi(entry->d_name);
     if (thread > 0) threads.push_back(thread);
   }
@@ -42,7 +43,7 @@ std::vector<pid_t> ThreadsOf(pid_t pid) {
 
 // The thread's name may contain parentheses, so the last ")" ends the name.
 char StateOf(pid_t pid, pid_t thread) {
-  std::ifstream file(TaskFolder(pid) + "/" + std::to_string(thread) + "/stat");
+  std::ifstream file(TaskDirectory(pid) + "/" + std::to_string(thread) + "/stat");
   const std::string text{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
   const size_t end = text.rfind(')');
   return end != std::string::npos && end + 2 < text.size() ? text[end + 2] : '\0';
@@ -90,16 +91,16 @@ void ProcessHold::AwaitStop(Thread* thread) {
   const auto deadline = std::chrono::steady_clock::now() + kStopsWithin;
   for (;;) {
     int status = 0;
-    const pid_t told = waitpid(thread->id, &status, __WALL | WNOHANG);
-    if (told == thread->id && WIFSTOPPED(status)) {
+    const pid_t waited_pid = waitpid(thread->id, &status, __WALL | WNOHANG);
+    if (waited_pid == thread->id && WIFSTOPPED(status)) {
       // The high bits name the ptrace event. Without an event the thread stopped for a signal.
       if (status >> 16 == 0) thread->signal = WSTOPSIG(status);
       return;
     }
-    if (told != 0 && errno != EINTR) return;  // the thread ended
+    if (waited_pid != 0 && errno != EINTR) return;  // the thread ended
     if (std::chrono::steady_clock::now() > deadline)
       Refused(ETIMEDOUT, "stopping the process with ptrace");
-    nanosleep(&kBetweenLooks, nullptr);
+    nanosleep(&kPollInterval, nullptr);
   }
 }
 

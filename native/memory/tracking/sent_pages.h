@@ -19,16 +19,16 @@ class SentPages {
   // True if the guest's page still has the content that was last sent. If the guest writes to it
   // during the call, either result is safe, because the next dirty page scan reports that write.
   bool IsUnchanged(uint64_t page, const uint8_t* live) const {
-    return digests_[page] != kNeverLanded && digests_[page] == digester_.Digest(live);
+    return digests_[page] != kNeverWritten && digests_[page] == digester_.Digest(live);
   }
   // Records the digest of a sent page. `copy` is the page in the send buffer, which the guest
   // cannot change.
-  void Note(uint64_t page, const uint8_t* copy) { digests_.Set(page, digester_.Digest(copy)); }
+  void Record(uint64_t page, const uint8_t* copy) { digests_.Set(page, digester_.Digest(copy)); }
   // Records a zero-copy page. The receiver refuses it unless it arrives with this digest, which
   // must be the transfer's.
-  void NoteDigest(uint64_t page, PageDigest digest) { digests_.Set(page, digest); }
+  void RecordDigest(uint64_t page, PageDigest digest) { digests_.Set(page, digest); }
   // Call when the page is sent as a zero page, so that any later content counts as changed.
-  void Forget(uint64_t page) { digests_.Set(page, kNeverLanded); }
+  void Forget(uint64_t page) { digests_.Set(page, kNeverWritten); }
 
  private:
   const PageDigester digester_;

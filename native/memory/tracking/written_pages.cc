@@ -38,11 +38,12 @@ void Ignore(uint64_t, uint64_t) {}
 WrittenPages::WrittenPages(pid_t pid, uint64_t address)
     : address_(address), pagemap_(OpenPagemap(pid)) {
   // Scan one page to check that the kernel supports the ioctl and that the range is registered.
-  Scan(0, 1, Then::kLeave, Ignore);
+  Scan(0, 1, AfterScan::kLeave, Ignore);
 }
 
-uint64_t WrittenPages::Scan(uint64_t first, uint64_t end, Then then, const Found& found) const {
-  const uint64_t protects = then == Then::kProtect ? kWriteProtectMatching : 0;
+uint64_t WrittenPages::Scan(uint64_t first, uint64_t end, AfterScan after_scan,
+                            const Found& found) const {
+  const uint64_t protects = after_scan == AfterScan::kProtect ? kWriteProtectMatching : 0;
   return ScanFor({kCheckWriteProtectAsync | protects, 0, kPageIsWritten}, first, end, found);
 }
 
@@ -67,18 +68,18 @@ uint64_t WrittenPages::ScanMissingTables(uint64_t first, uint64_t end, const Fou
   return pages + ScanUnmapped(missing_from, end, found);
 }
 
-uint64_t WrittenPages::ScanFor(const Look& look, uint64_t first, uint64_t end,
+uint64_t WrittenPages::ScanFor(const ScanFilter& filter, uint64_t first, uint64_t end,
                                const Found& found) const {
   pagemap::Range ranges[kRangesPerCall];
   pagemap::Request request{};
   request.size = sizeof request;
-  request.flags = look.flags;
+  request.flags = filter.flags;
   request.start = address_ + first * kPageBytes;
   request.end = address_ + end * kPageBytes;
   request.ranges = reinterpret_cast<uint64_t>(ranges);
   request.ranges_count = kRangesPerCall;
-  request.category_inverted = look.inverted;
-  request.category_mask = request.return_mask = look.mask;
+  request.category_inverted = filter.inverted;
+  request.category_mask = request.return_mask = filter.mask;
   uint64_t pages = 0;
   while (request.start < request.end) {
     const int count = ioctl(pagemap_.fd(), pagemap::kScan, &request);

@@ -16,8 +16,8 @@ class FedPages {
       : digester_(std::move(digester)), digests_(page_count, digester_) {}
 
   uint64_t page_count() const { return digests_.size(); }
-  void Note(uint64_t page, const uint8_t* bytes) { digests_.Set(page, digester_.Digest(bytes)); }
-  void NoteZeros(uint64_t page) { digests_.Set(page, digester_.of_zeros()); }
+  void Record(uint64_t page, const uint8_t* bytes) { digests_.Set(page, digester_.Digest(bytes)); }
+  void RecordZeros(uint64_t page) { digests_.Set(page, digester_.zero_page_digest()); }
   // Call after the last page.
   void End() { ended_ = true; }
   // Null before End.

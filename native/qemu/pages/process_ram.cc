@@ -70,8 +70,8 @@ int ProcessRam::ForEachPart(uint64_t first, uint64_t count, Work work) const {
 
 template <typename Work>
 int ProcessRam::Change(uint64_t first, uint64_t count, Work work) {
-  std::shared_lock<std::shared_mutex> lock(seal_mutex_);
-  if (is_sealed_ || is_gone_) return 0;
+  std::shared_lock<std::shared_mutex> lock(write_mutex_);
+  if (are_writes_stopped_ || is_gone_) return 0;
   const int error = ForEachPart(first, count, work);
   if (error == ESRCH) is_gone_ = true;
   return error == ESRCH ? 0 : error;
@@ -137,9 +137,9 @@ int ProcessRam::ClearAt(const MappedBlock& block, uint64_t address, uint64_t cou
   return 0;
 }
 
-bool ProcessRam::Seal() {
-  std::lock_guard<std::shared_mutex> lock(seal_mutex_);
-  is_sealed_ = true;
+bool ProcessRam::StopWrites() {
+  std::lock_guard<std::shared_mutex> lock(write_mutex_);
+  are_writes_stopped_ = true;
   return !is_gone_;
 }
 

@@ -30,7 +30,7 @@ class ProcessRam final : public PageFile {
   // not undo what the devices or the guest have written since. Returns false if a write found
   // the process gone. Such a write is no error, because its death is noticed and reported
   // elsewhere.
-  bool Seal();
+  bool StopWrites();
 
  private:
   // Calls `work(block, address, count)` for each block's part of the pages, until one fails.
@@ -45,8 +45,8 @@ class ProcessRam final : public PageFile {
   const std::vector<MappedBlock> blocks_;
   // These stay with the process even if its id is reused.
   const int memory_fd_, pagemap_fd_;
-  std::shared_mutex seal_mutex_;
-  bool is_sealed_ = false;
+  std::shared_mutex write_mutex_;
+  bool are_writes_stopped_ = false;
   std::atomic<bool> is_gone_{false};
 };
 

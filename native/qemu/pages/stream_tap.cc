@@ -14,7 +14,7 @@ void StreamTap::OnToken(const Token& token) {
       return;
     case TokenKind::kZero:
       is_over_ = token.fill != 0;
-      if (ram_block_ == token.block) fed_->NoteZeros(token.offset / kTargetPageBytes);
+      if (ram_block_ == token.block) fed_->RecordZeros(token.offset / kTargetPageBytes);
       return;
     case TokenKind::kFooter:
       is_over_ = parser_.ram_ended();
@@ -40,7 +40,7 @@ void StreamTap::OnBytes(const uint8_t* bytes, size_t count) {
     if (partial_.size() < kTargetPageBytes) return;
     bytes = partial_.data();
   }
-  fed_->Note(page_, bytes);
+  fed_->Record(page_, bytes);
   partial_.clear();
   in_page_ = false;
 }

@@ -19,7 +19,7 @@ namespace {
 
 // MADV_POPULATE_READ, since Linux 5.14.
 constexpr int kPopulateRead = 22;
-constexpr uint64_t kPagesPerLook = 512;
+constexpr uint64_t kPagesPerCheck = 512;
 // No two threads may share a block of a PageSet.
 constexpr uint64_t kPagesPerSlice = PageSet::kBlockPages;
 constexpr uint64_t kThreadsMax = 8;
@@ -100,10 +100,10 @@ void PunchedPages::Watch(uint64_t first_page, uint64_t page_count) {
 // hole would allocate it, and mapping a swapped-out page would wait for the disk. A swapped-out
 // page stays unmapped, so the next scan reports it; by then it has been read and can be mapped.
 void PunchedPages::WatchSmallPages(uint64_t page, uint64_t end) {
-  std::array<unsigned char, kPagesPerLook> residency;
+  std::array<unsigned char, kPagesPerCheck> residency;
   while (page < end && (page = NextData(page)) < end) {
     const uint64_t first = page;
-    const uint64_t stop = std::min(end, first + kPagesPerLook);
+    const uint64_t stop = std::min(end, first + kPagesPerCheck);
     if (mincore(mapping_.get() + first * kPageBytes, (stop - first) * kPageBytes,
                 residency.data()) != 0) {
       Refused("mincore of a RAM file");

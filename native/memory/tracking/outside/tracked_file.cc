@@ -115,9 +115,9 @@ void TrackedFile::ScanTracked(uint64_t first, uint64_t end, bool is_paused, Page
     add(from, count);
   };
   if (is_paused || has_own_tables_) {
-    written_.Scan(first, end, WrittenPages::Then::kLeave, protect_and_add);
+    written_.Scan(first, end, WrittenPages::AfterScan::kLeave, protect_and_add);
   } else {
-    written_.Scan(first, end, WrittenPages::Then::kProtect, add);
+    written_.Scan(first, end, WrittenPages::AfterScan::kProtect, add);
   }
   written_.ScanMissingTables(first, end, protect_and_add);
   if (!punched_) return;

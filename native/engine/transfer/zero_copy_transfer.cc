@@ -46,11 +46,11 @@ std::optional<Window> WindowOf(const MapEntry* map, uint32_t entries, uint32_t p
 
 }  // namespace
 
-bool PageSender::MayBuildDirect(Stream* stream) {
-  if (!allows_zero_copy_ || !stream->MayWriteDirectly()) return false;
-  const DirectGrant* grant = stream->GrantOf(name_);
+bool PageSender::MayBuildZeroCopy(Stream* stream) {
+  if (!allows_zero_copy_ || !stream->MayUseZeroCopy()) return false;
+  const ZeroCopyGrant* grant = stream->GrantOf(name_);
   if (grant == nullptr || grant->bytes != region_->size_bytes()) return false;
-  if (!batches_.MayWriteDirectly()) return false;
+  if (!batches_.MayUseZeroCopy()) return false;
   if (stream->by_rdma()) {
     if (copies_due_ == 0) return region_->mapped();
     copies_due_--;
@@ -63,29 +63,29 @@ bool PageSender::MayBuildDirect(Stream* stream) {
 
 // Each page is read twice: by the CPU for its digest, and by the NIC. If the guest writes in
 // between, the receiver's digest check fails, and the page is resent from a staging copy.
-void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
+void PageSender::BuildZeroCopy(Buffer* buffer, Stream* stream) {
   DWCP_CHECK(link_->keys() == nullptr, "zero-copy is never used on an encrypted link");
   const bool by_rdma = stream->by_rdma();
-  batches_.DirectBegins();
+  batches_.BeginZeroCopy();
   const uint32_t chunk_bytes = by_rdma ? link_->chunk_bytes() : NextChunkBytes();
-  const Share share = TakeShare(chunk_bytes);
+  const Slice slice = TakeSlice(chunk_bytes);
   if (by_rdma) sent_.reset();
-  const std::shared_ptr<SentPages> sent = by_rdma ? nullptr : SentPagesFor(share);
+  const std::shared_ptr<SentPages> sent = by_rdma ? nullptr : SentPagesFor(slice);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, stream->id());
   Keep(seq, buffer);
   link_->KickOne();
   const uint32_t pages_max = chunk_bytes / kPageBytes;
   const uint32_t window_pages_min = std::min(kWindowPagesMin, pages_max / 2);
   EncodedPages built;
-  uint64_t page = share.first;
+  uint64_t page = slice.first;
   std::shared_ptr<RegionPin> pin;
   std::string why;
   {
-    Engine::Outside outside(link_->engine());
+    Engine::Unlocked unlocked(link_->engine());
     MapWriter map(buffer->map());
     bool has_gap = false;
-    while (page < share.end && built.whole < pages_max && !map.full()) {
-      const uint64_t next = Advance(share, page);
+    while (page < slice.end && built.whole < pages_max && !map.full()) {
+      const uint64_t next = Advance(slice, page);
       const bool zero = IsZeroPage(region_->page(page));
       map.Add(page, zero);
       if (zero) {
@@ -93,8 +93,8 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
         built.zero++;
       } else {
         const PageDigest digest = digester_.Digest(region_->page(page));
-        std::memcpy(buffer->payload + built.whole * kDirectRecordBytes, &digest, sizeof digest);
-        if (sent) sent->NoteDigest(page, digest);
+        std::memcpy(buffer->payload + built.whole * kZeroCopyRecordBytes, &digest, sizeof digest);
+        if (sent) sent->RecordDigest(page, digest);
         built.whole++;
       }
       const bool is_gap = next != page + 1;
@@ -103,26 +103,26 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
       if (by_rdma && is_gap && built.whole >= window_pages_min && !has_gap) break;
       has_gap = has_gap || (is_gap && built.whole > 0);
     }
-    buffer->payload_bytes = built.whole * kDirectRecordBytes;
+    buffer->payload_bytes = built.whole * kZeroCopyRecordBytes;
     buffer->raw_bytes = built.whole * kPageBytes;
     buffer->page_count = built.pages();
-    buffer->named_pages = built.whole;
-    const FrameType type = built.whole > 0 ? FrameType::kChunkDirect : FrameType::kChunkPages;
+    buffer->refusable_pages = built.whole;
+    const FrameType type = built.whole > 0 ? FrameType::kChunkZeroCopy : FrameType::kChunkPages;
     const uint32_t flags = built.whole > 0 && !by_rdma ? kPagesFollow : 0;
-    Seal(buffer, seq, type, map.count(), flags, nullptr, nullptr);
+    FinishFrame(buffer, seq, type, map.count(), flags, nullptr, nullptr);
     const auto window =
         by_rdma ? WindowOf(buffer->map(), map.count(), window_pages_min) : std::nullopt;
     if (window) pin = stream->rdma()->PinWindow(region_, *window, RdmaPath::PinUse::kRead, &why);
   }
   if (built.whole == 0) {
-    batches_.DirectEnded();
+    batches_.EndZeroCopy();
   } else if (pin != nullptr) {
-    buffer->direct = std::move(pin);
+    buffer->source_pin = std::move(pin);
     core_.Bind(seq);
-    link_->counters().direct_chunks++;
+    link_->counters().zero_copy_chunks++;
   } else if (by_rdma) {
     if (!why.empty()) {
-      link_->DirectFellBack(why);
+      link_->ZeroCopyFellBack(why);
       copies_due_ = kCopiesAfterFailure;
     }
     Copy(buffer, stream);
@@ -132,7 +132,7 @@ void PageSender::BuildDirect(Buffer* buffer, Stream* stream) {
   }
   core_.Built(seq, buffer->credit_bytes());
   Count(built);
-  batches_.Built(share, page, buffer->named_pages, core_.next() - 1);
+  batches_.Built(slice, page, buffer->refusable_pages, core_.next() - 1);
 }
 
 void PageSender::WindowRefused(Buffer* buffer, Stream* stream) {
@@ -145,17 +145,17 @@ void PageSender::WindowRefused(Buffer* buffer, Stream* stream) {
 void PageSender::Copy(Buffer* buffer, Stream* stream) {
   FrameHeader header;
   ReadHeader(buffer->header(), &header);
-  DWCP_CHECK(header.type == FrameType::kChunkDirect,
+  DWCP_CHECK(header.type == FrameType::kChunkZeroCopy,
              "only a zero-copy chunk is converted to an ordinary one");
   PageCrc* page_crcs = stream->loop()->page_crcs();
-  batches_.DirectEnded();
-  buffer->direct.reset();
+  batches_.EndZeroCopy();
+  buffer->source_pin.reset();
   buffer->follows.reset();
   // The pages may have changed, and the receiver takes whichever form of the chunk arrives first.
   sent_.reset();
   link_->counters().region_copied_bytes += header.raw_bytes;
   {
-    Engine::Outside outside(link_->engine());
+    Engine::Unlocked unlocked(link_->engine());
     buffer->Reserve(header.raw_bytes);
     size_t copied = 0;
     for (uint32_t i = 0; i < header.map_entries; i++) {
@@ -171,18 +171,19 @@ void PageSender::Copy(Buffer* buffer, Stream* stream) {
   // Update the size only now that the engine's lock is held again, because another thread reads it
   // if an acknowledgement of this chunk arrives late.
   buffer->payload_bytes = header.raw_bytes;
-  Seal(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, page_crcs, nullptr);
+  FinishFrame(buffer, header.seq, FrameType::kChunkPages, header.map_entries, 0, page_crcs,
+              nullptr);
 }
 
-uint64_t PageReceiver::DirectBytes(const Stream* stream) const {
-  const bool may =
-      stream->by_rdma() ? takes_writes_ && !revoked_ && region_->mapped() : ReadsInPlace();
+uint64_t PageReceiver::ZeroCopyBytes(const Stream* stream) const {
+  const bool may = stream->by_rdma() ? allows_zero_copy_writes_ && !revoked_ && region_->mapped()
+                                     : ReadsInPlace();
   return may && !failed_ ? region_->size_bytes() : 0;
 }
 
-std::optional<DirectGrant> PageReceiver::OpenWindow(Stream* stream, uint64_t seq, Window window,
-                                                    std::string* why) {
-  if (DirectBytes(stream) == 0) return {};
+std::optional<ZeroCopyGrant> PageReceiver::OpenWindow(Stream* stream, uint64_t seq, Window window,
+                                                      std::string* why) {
+  if (ZeroCopyBytes(stream) == 0) return {};
   if (window.page_count == 0 || window.page_count > kPagesPerChunkMax ||
       uint64_t{window.first_page} + window.page_count > region_->page_count()) {
     *why = "the window is outside the memory, or larger than a chunk";
@@ -198,7 +199,7 @@ std::optional<DirectGrant> PageReceiver::OpenWindow(Stream* stream, uint64_t seq
   }
   std::shared_ptr<RegionPin> pin;
   {
-    Engine::Outside outside(link_->engine());
+    Engine::Unlocked unlocked(link_->engine());
     pin = stream->rdma()->PinWindow(region_, window, RdmaPath::PinUse::kGranted, why);
   }
   if (pin == nullptr) return {};
@@ -206,8 +207,8 @@ std::optional<DirectGrant> PageReceiver::OpenWindow(Stream* stream, uint64_t seq
     *why = "the chunk has a window already";
     return {};
   }
-  return DirectGrant{reinterpret_cast<uint64_t>(region_->page(window.first_page)), pin->bytes(),
-                     pin->remote_key()};
+  return ZeroCopyGrant{reinterpret_cast<uint64_t>(region_->page(window.first_page)), pin->bytes(),
+                       pin->remote_key()};
 }
 
 // Revoke cannot miss the window while it is in neither list, because it waits for this thread.
@@ -215,7 +216,7 @@ void PageReceiver::CloseWindow(uint64_t seq) {
   const auto opened = windows_.extract(seq);
   if (opened.empty()) return;
   const bool is_closed = [&] {
-    Engine::Outside outside(link_->engine());
+    Engine::Unlocked unlocked(link_->engine());
     return opened.mapped().pin->Revoke();
   }();
   if (!is_closed) stuck_windows_.push_back(opened.mapped().pin);
@@ -234,7 +235,7 @@ void PageReceiver::CloseWindows(int stream) {
 
 // The digests are all that protects these pages in transit, so they must be keyed.
 bool PageReceiver::ReadsInPlace() const {
-  return takes_writes_ && !revoked_ && region_->mapped() && digester_.keyed();
+  return allows_zero_copy_writes_ && !revoked_ && region_->mapped() && digester_.keyed();
 }
 
 // Reads only pages that share one lock and have no newer version. A page counts as received only
@@ -295,18 +296,19 @@ bool PageReceiver::Revoke() {
 // Such a page is resent too.
 uint32_t PageReceiver::TakeWritten(uint64_t seq, uint64_t first, uint64_t end,
                                    const uint8_t* records, std::vector<uint32_t>* missing) {
-  DWCP_CHECK(takes_writes_, "zero-copy writes are enabled for this receiver");
+  DWCP_CHECK(allows_zero_copy_writes_, "zero-copy writes are enabled for this receiver");
   uint32_t admitted = 0;
   std::lock_guard<std::mutex> lock(StripeOfRun(first, end));
   for (uint64_t page = first; page < end; page++) {
-    PageDigest told;
-    std::memcpy(&told, records + (page - first) * kDirectRecordBytes, sizeof told);
+    PageDigest sender_digest;
+    std::memcpy(&sender_digest, records + (page - first) * kZeroCopyRecordBytes,
+                sizeof sender_digest);
     const PageDigest found = digester_.Digest(region_->page(page));
     digests_.Set(page, found);
-    if (found == told && Admit(page, seq)) {
+    if (found == sender_digest && Admit(page, seq)) {
       admitted++;
     } else {
-      owed_.Refused(page, seq);
+      refused_pages_.Refused(page, seq);
       missing->push_back(static_cast<uint32_t>(page));
     }
   }

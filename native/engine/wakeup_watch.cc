@@ -1,4 +1,4 @@
-#include "engine/bell_watch.h"
+#include "engine/wakeup_watch.h"
 
 #include <fcntl.h>
 #include <sys/epoll.h>
@@ -8,7 +8,7 @@
 
 namespace dwcp {
 
-class BellWatch::Watched final : public Pollable {
+class WakeupWatch::Watched final : public Pollable {
  public:
   Watched(Engine* engine, int fd, std::function<void()> on_ring)
       : Pollable(engine, engine->first_loop()), on_ring_(std::move(on_ring)) {
@@ -19,27 +19,27 @@ class BellWatch::Watched final : public Pollable {
     eventfd_read(fd(), &rings);
     on_ring_();
   }
-  void Shut() { CloseFd(); }
+  void CloseDescriptor() { CloseFd(); }
 
  private:
   const std::function<void()> on_ring_;
 };
 
-std::unique_ptr<BellWatch> BellWatch::Open(Engine* engine, const Bell& bell,
-                                           std::function<void()> on_ring) {
-  const int fd = fcntl(bell.fd(), F_DUPFD_CLOEXEC, 0);
+std::unique_ptr<WakeupWatch> WakeupWatch::Open(Engine* engine, const Wakeup& wakeup,
+                                               std::function<void()> on_ring) {
+  const int fd = fcntl(wakeup.fd(), F_DUPFD_CLOEXEC, 0);
   if (fd < 0) return nullptr;
   auto watched = std::make_unique<Watched>(engine, fd, std::move(on_ring));
-  return std::unique_ptr<BellWatch>(new BellWatch(engine, std::move(watched)));
+  return std::unique_ptr<WakeupWatch>(new WakeupWatch(engine, std::move(watched)));
 }
 
-BellWatch::BellWatch(Engine* engine, std::unique_ptr<Watched> watched)
+WakeupWatch::WakeupWatch(Engine* engine, std::unique_ptr<Watched> watched)
     : engine_(engine), watched_(std::move(watched)) {}
 
 // The loop frees it later, because an event for it may be pending.
-BellWatch::~BellWatch() {
-  watched_->Shut();
-  engine_->first_loop()->Bury(std::move(watched_));
+WakeupWatch::~WakeupWatch() {
+  watched_->CloseDescriptor();
+  engine_->first_loop()->DeleteLater(std::move(watched_));
 }
 
 }  // namespace dwcp

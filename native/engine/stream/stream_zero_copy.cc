@@ -10,49 +10,49 @@ namespace dwcp {
 
 static_assert(kRdmaTokenBytes == kRdmaTokenFrameBytes);
 
-const DirectGrant* Stream::GrantOf(const TransferName& name) const {
+const ZeroCopyGrant* Stream::GrantOf(const TransferName& name) const {
   for (const auto& [granted, grant] : grants_) {
     if (granted == name) return &grant;
   }
   return nullptr;
 }
 
-bool Stream::MayWriteDirectly() const {
-  return by_rdma_ ? link_->MayWriteDirectly() : link_->MayWriteDirectlyOverTcp();
+bool Stream::MayUseZeroCopy() const {
+  return by_rdma_ ? link_->MayUseZeroCopy() : link_->MayUseZeroCopyOverTcp();
 }
 
-bool Stream::is_direct() const {
+bool Stream::is_zero_copy() const {
   if (!by_rdma_) return false;
-  const auto granted = [](const Told& told) { return told.granted; };
-  return !grants_.empty() || std::any_of(told_.begin(), told_.end(), granted);
+  const auto granted = [](const SentGrant& sent_grant) { return sent_grant.granted; };
+  return !grants_.empty() || std::any_of(sent_grants_.begin(), sent_grants_.end(), granted);
 }
 
 // Tells the peer that it may now, or may no longer, write into a receiver's memory. Queues at most
 // one frame per call.
 bool Stream::NextGrant() {
-  if (!by_rdma_ && !MayWriteDirectly()) return false;
+  if (!by_rdma_ && !MayUseZeroCopy()) return false;
   for (size_t slot = 0; slot < kReceiversMax; slot++) {
-    Told& told = told_[slot];
+    SentGrant& sent_grant = sent_grants_[slot];
     Receiver* receiver = link_->receiver_at(slot);
     const int handle = receiver == nullptr ? 0 : receiver->handle();
-    const bool may = MayWriteDirectly() && receiver != nullptr && !receiver->revoked();
+    const bool may = MayUseZeroCopy() && receiver != nullptr && !receiver->revoked();
     FrameHeader header{};
-    if (told.granted && (told.handle != handle || !may)) {
-      header.type = FrameType::kDirectRefused;
-      header.transfer_id = told.name.id;
-      header.epoch = told.name.epoch;
-      told.granted = false;
+    if (sent_grant.granted && (sent_grant.handle != handle || !may)) {
+      header.type = FrameType::kZeroCopyRefused;
+      header.transfer_id = sent_grant.name.id;
+      header.epoch = sent_grant.name.epoch;
+      sent_grant.granted = false;
       QueueFrame(header, nullptr);
       return true;
     }
-    if (!may || told.handle == handle) continue;
-    DirectGrant grant;
-    grant.bytes = receiver->DirectBytes(this);
-    told = Told{handle, receiver->name(), grant.bytes > 0};
-    if (!told.granted) continue;
-    header.type = FrameType::kDirectGrant;
-    header.transfer_id = told.name.id;
-    header.epoch = told.name.epoch;
+    if (!may || sent_grant.handle == handle) continue;
+    ZeroCopyGrant grant;
+    grant.bytes = receiver->ZeroCopyBytes(this);
+    sent_grant = SentGrant{handle, receiver->name(), grant.bytes > 0};
+    if (!sent_grant.granted) continue;
+    header.type = FrameType::kZeroCopyGrant;
+    header.transfer_id = sent_grant.name.id;
+    header.epoch = sent_grant.name.epoch;
     header.body_bytes = sizeof grant;
     QueueFrame(header, reinterpret_cast<const uint8_t*>(&grant));
     return true;
@@ -60,25 +60,25 @@ bool Stream::NextGrant() {
   return false;
 }
 
-bool Stream::NextPathAsk() {
+bool Stream::NextPathQuery() {
   FrameHeader header{};
   RdmaToken token;
-  if (!link_->NextPathAsk(&token)) return false;
-  header.type = FrameType::kPathAsk;
+  if (!link_->NextPathQuery(&token)) return false;
+  header.type = FrameType::kPathQuery;
   header.body_bytes = kRdmaTokenFrameBytes;
   QueueFrame(header, token.data());
   return true;
 }
 
-bool Stream::OnDirectFrame() {
-  if (!MayWriteDirectly())
+bool Stream::OnZeroCopyFrame() {
+  if (!MayUseZeroCopy())
     return Refuse("the peer granted zero-copy RDMA access, which is not enabled on this stream");
   const TransferName name{frame_.transfer_id, frame_.epoch};
   const auto known = std::find_if(grants_.begin(), grants_.end(),
                                   [&name](const auto& each) { return each.first == name; });
   if (known != grants_.end()) grants_.erase(known);
-  if (frame_.type == FrameType::kDirectRefused) return true;
-  DirectGrant grant;
+  if (frame_.type == FrameType::kZeroCopyRefused) return true;
+  ZeroCopyGrant grant;
   std::memcpy(&grant, small_, sizeof grant);
   if (grants_.size() == kReceiversMax) grants_.erase(grants_.begin());
   grants_.emplace_back(name, grant);
@@ -86,25 +86,25 @@ bool Stream::OnDirectFrame() {
 }
 
 bool Stream::OnPathFrame() {
-  if (!link_->is_direct())
+  if (!link_->is_zero_copy())
     return Refuse("the peer sent a zero-copy RDMA frame, but zero-copy was not negotiated");
   RdmaToken token;
   std::memcpy(token.data(), small_, token.size());
-  if (frame_.type == FrameType::kPathGone) {
-    link_->PathGone(token);
+  if (frame_.type == FrameType::kPathDestroyed) {
+    link_->OnPathDestroyed(token);
     return true;
   }
-  Stream* named = link_->FindByToken(token);
-  if (named == this)
+  Stream* target = link_->FindByToken(token);
+  if (target == this)
     return Refuse("the peer asked to destroy the queue pair that carried the request");
-  if (named != nullptr) {
+  if (target != nullptr) {
     // The queue pair still exists, so have its stream closed and send no reply yet. The peer
     // repeats its request, and gets the confirmation once the stream is gone.
-    named->GiveUp();
+    target->RequestClose();
     return true;
   }
   FrameHeader header{};
-  header.type = FrameType::kPathGone;
+  header.type = FrameType::kPathDestroyed;
   header.body_bytes = kRdmaTokenFrameBytes;
   QueueFrame(header, token.data());
   return true;

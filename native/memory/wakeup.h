@@ -5,20 +5,20 @@
 
 namespace dwcp {
 
-class Bell {
+class Wakeup {
  public:
-  Bell() = default;
-  Bell(const Bell&) = delete;
-  Bell& operator=(const Bell&) = delete;
-  ~Bell() {
+  Wakeup() = default;
+  Wakeup(const Wakeup&) = delete;
+  Wakeup& operator=(const Wakeup&) = delete;
+  ~Wakeup() {
     if (fd_ >= 0) close(fd_);
   }
   // Negative if the process was out of descriptors.
   int fd() const { return fd_; }
-  void Ring() const { eventfd_write(fd_, 1); }
-  void Silence() const {
-    eventfd_t rings;
-    eventfd_read(fd_, &rings);
+  void Signal() const { eventfd_write(fd_, 1); }
+  void Reset() const {
+    eventfd_t signals;
+    eventfd_read(fd_, &signals);
   }
 
  private:

@@ -1,6 +1,6 @@
 // Authenticates and decrypts the frames of one direction of one session, and detects repeated
-// nonces across all streams. Open and Mark are separate: many threads decrypt at once, but frames
-// are marked in the order in which they take effect.
+// nonces across all streams. Decrypt and Mark are separate: many threads decrypt at once, but
+// frames are marked in the order in which they take effect.
 //
 // A chunk that is resent on another stream is the identical frame, so its nonce may repeat if the
 // chunk is a duplicate (see Stream::OnChunk). Any other repeated nonce is a replay.
@@ -14,14 +14,14 @@
 
 namespace dwcp {
 
-class Opener {
+class Decryptor {
  public:
-  Opener(const uint8_t* secret, size_t key_bytes);
+  Decryptor(const uint8_t* secret, size_t key_bytes);
 
   // Decrypts in place. Returns false for a wrong tag; the parts are then garbage, and the keys have
   // not advanced. Thread-safe.
-  bool Open(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
-            const uint8_t* tag);
+  bool Decrypt(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
+               size_t count, const uint8_t* tag);
   // Marks a decrypted frame's nonce as seen. Returns false if it was seen before. Not thread-safe.
   bool Mark(const uint8_t* nonce);
 
@@ -38,11 +38,11 @@ class Opener {
   }
   Context* Take(std::unique_lock<std::mutex>* held);
   bool Prepare(Context* context, uint32_t generation);
-  void Opened(uint32_t generation);
+  void AdvanceKeys(uint32_t generation);
 
   std::mutex keys_mutex_;
   KeyChain chain_;
-  std::array<SealKey, kKeysKept> keys_;
+  std::array<CipherKey, kKeysKept> keys_;
   uint32_t newest_ = 0;  // one more than the highest generation received
   std::array<Context, kContexts> contexts_;
 

@@ -17,9 +17,9 @@
 namespace dwcp {
 
 // A rogue client. Its socket blocks, with a timeout so that the engine cannot hang the test.
-class Stranger {
+class RogueClient {
  public:
-  explicit Stranger(int port) : fd_(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
+  explicit RogueClient(int port) : fd_(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
     const timeval limit{0, 200000};
     setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
@@ -27,14 +27,14 @@ class Stranger {
     address.sin_family = AF_INET;
     address.sin_port = htons(static_cast<uint16_t>(port));
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    if (connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) Shut();
+    if (connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) CloseDescriptor();
   }
-  Stranger(Stranger&& other) noexcept : fd_(other.fd_) { other.fd_ = -1; }
-  Stranger& operator=(Stranger&&) = delete;
-  ~Stranger() { Shut(); }
+  RogueClient(RogueClient&& other) noexcept : fd_(other.fd_) { other.fd_ = -1; }
+  RogueClient& operator=(RogueClient&&) = delete;
+  ~RogueClient() { CloseDescriptor(); }
 
   void Send(const std::vector<uint8_t>& bytes) {
-    if (fd_ >= 0 && send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL) < 0) Shut();
+    if (fd_ >= 0 && send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL) < 0) CloseDescriptor();
   }
   void Join() {
     uint8_t challenge[kHeaderBytes + kChallengeBytes];
@@ -53,7 +53,7 @@ class Stranger {
   }
 
  private:
-  void Shut() {
+  void CloseDescriptor() {
     if (fd_ >= 0) close(fd_);
     fd_ = -1;
   }
@@ -74,27 +74,27 @@ inline std::vector<uint8_t> DamagedFrame(std::mt19937_64& random, TransferName n
     header.seq = random() % 3;
     std::vector<uint8_t> piece(random() % 1100, static_cast<uint8_t>(random() % 3));
     for (uint8_t& byte : piece) byte ^= static_cast<uint8_t>(random() % 64 == 0 ? random() : 0);
-    return Stranger::Frame(header, piece);
+    return RogueClient::Frame(header, piece);
   }
   if (random() % 4 == 0) {
     header.type = FrameType::kAck;
     header.seq = random() % 2 == 0 ? ~uint64_t{0} - random() % 4 : 100000;
     header.credit = random();
-    return Stranger::Frame(header, std::vector<uint8_t>(random() % 17 * 8, 0xff));
+    return RogueClient::Frame(header, std::vector<uint8_t>(random() % 17 * 8, 0xff));
   }
   if (random() % 4 == 0) {
     // A zero-copy chunk that lies beyond the region or the window. Its pages must go nowhere.
     const bool is_outside = random() % 2 == 0;
     const MapEntry run{is_outside ? static_cast<uint32_t>(page_count - 1) : 0, 2};
-    header.type = FrameType::kChunkDirect;
+    header.type = FrameType::kChunkZeroCopy;
     header.flags = kPagesFollow;
     if (!is_outside) header.seq = 1000000;
     header.map_entries = 1;
     header.raw_bytes = run.count() * kPageBytes;
-    header.encoded_bytes = run.count() * kDirectRecordBytes;
+    header.encoded_bytes = run.count() * kZeroCopyRecordBytes;
     std::vector<uint8_t> body(sizeof run + header.encoded_bytes);
     std::memcpy(body.data(), &run, sizeof run);
-    std::vector<uint8_t> frame = Stranger::Frame(header, body);
+    std::vector<uint8_t> frame = RogueClient::Frame(header, body);
     frame.resize(frame.size() + header.raw_bytes, 0xee);
     return frame;
   }
@@ -119,7 +119,7 @@ inline std::vector<uint8_t> DamagedFrame(std::mt19937_64& random, TransferName n
   if (kind == 9) header.raw_bytes = kChunkBytesMax - random() % 2 * kPageBytes;
   std::vector<uint8_t> body(map.size() * sizeof map[0] + payload_pages * kPageBytes, 0xee);
   std::memcpy(body.data(), map.data(), map.size() * sizeof map[0]);
-  std::vector<uint8_t> frame = Stranger::Frame(header, body);
+  std::vector<uint8_t> frame = RogueClient::Frame(header, body);
   if (kind == 5) frame[kHeaderBytes + random() % body.size()] ^= 1u << random() % 8;
   if (kind == 6) frame[random() % kHeaderBytes] ^= 1u << random() % 8;
   if (random() % 4 == 0) frame.resize(random() % frame.size());

@@ -12,9 +12,9 @@ namespace dwcp {
 
 // The pages that the receiver refused and that the sender still has to resend. No two threads may
 // handle the same page at a time.
-class OwedPages {
+class RefusedPages {
  public:
-  explicit OwedPages(uint64_t page_count) : refused_in_(page_count) {}
+  explicit RefusedPages(uint64_t page_count) : refused_in_(page_count) {}
 
   bool empty() const { return count_ == 0; }
   bool Has(uint64_t page) const { return !empty() && refused_in_[page] != 0; }
@@ -26,7 +26,7 @@ class OwedPages {
 
   // Call when chunk `seq` has written the page. The page then no longer needs resending, unless it
   // was refused in a later chunk.
-  void Landed(uint64_t page, uint64_t seq) {
+  void MarkWritten(uint64_t page, uint64_t seq) {
     if (!Has(page) || seq < refused_in_[page]) return;
     refused_in_[page] = 0;
     count_--;

@@ -1,4 +1,4 @@
-#include "crypto/sealer.h"
+#include "crypto/encryptor.h"
 
 #include <cstdio>
 #include <cstdlib>
@@ -12,23 +12,23 @@ constexpr size_t kGenerationsMax = 65536;
 
 }  // namespace
 
-Sealer::Sealer(const uint8_t* secret, size_t key_bytes, SealLimits limits)
+Encryptor::Encryptor(const uint8_t* secret, size_t key_bytes, KeyUsageLimits limits)
     : limits_(limits), chain_(secret, key_bytes) {
   keys_.push_back(chain_.Next());
 }
 
-void Sealer::SealChunk(const SealPart& associated, const SealPart* parts, size_t count,
-                       uint8_t* nonce, uint8_t* tag) {
-  Seal(0, kChunkLanes, associated, parts, count, nonce, tag);
+void Encryptor::EncryptChunk(const CipherSpan& associated, const CipherSpan* parts, size_t count,
+                             uint8_t* nonce, uint8_t* tag) {
+  Encrypt(0, kChunkLanes, associated, parts, count, nonce, tag);
 }
 
-void Sealer::SealSmall(const SealPart& associated, const SealPart& part, uint8_t* nonce,
-                       uint8_t* tag) {
-  Seal(kChunkLanes, kSmallLanes, associated, &part, 1, nonce, tag);
+void Encryptor::EncryptSmall(const CipherSpan& associated, const CipherSpan& part, uint8_t* nonce,
+                             uint8_t* tag) {
+  Encrypt(kChunkLanes, kSmallLanes, associated, &part, 1, nonce, tag);
 }
 
-void Sealer::Seal(uint32_t first_lane, uint32_t lanes, const SealPart& associated,
-                  const SealPart* parts, size_t count, uint8_t* nonce, uint8_t* tag) {
+void Encryptor::Encrypt(uint32_t first_lane, uint32_t lanes, const CipherSpan& associated,
+                        const CipherSpan* parts, size_t count, uint8_t* nonce, uint8_t* tag) {
   uint64_t bytes = associated.size;
   for (size_t i = 0; i < count; i++) bytes += parts[i].size;
   uint32_t taken = 0;
@@ -41,10 +41,10 @@ void Sealer::Seal(uint32_t first_lane, uint32_t lanes, const SealPart& associate
   drawn.counter = ++lane.counter;
   lane.frames++;
   drawn.Write(nonce);
-  context.Seal(nonce, associated, parts, count, tag);
+  context.Encrypt(nonce, associated, parts, count, tag);
 }
 
-std::unique_lock<std::mutex> Sealer::Take(uint32_t first_lane, uint32_t lanes, uint32_t* taken) {
+std::unique_lock<std::mutex> Encryptor::Take(uint32_t first_lane, uint32_t lanes, uint32_t* taken) {
   for (uint32_t i = first_lane; i < first_lane + lanes; i++) {
     std::unique_lock<std::mutex> lock(lanes_[i].mutex, std::try_to_lock);
     if (!lock.owns_lock()) continue;
@@ -55,7 +55,7 @@ std::unique_lock<std::mutex> Sealer::Take(uint32_t first_lane, uint32_t lanes, u
   return std::unique_lock<std::mutex>(lanes_[first_lane].mutex);
 }
 
-GcmContext& Sealer::ContextFor(Lane* lane, uint64_t bytes) {
+GcmContext& Encryptor::ContextFor(Lane* lane, uint64_t bytes) {
   std::lock_guard<std::mutex> lock(keys_mutex_);
   const bool is_current = lane->generation + 1 == keys_.size();
   const bool lane_is_full = is_current && lane->frames >= limits_.frames_per_lane_and_key;
@@ -77,8 +77,8 @@ GcmContext& Sealer::ContextFor(Lane* lane, uint64_t bytes) {
   return *lane->context;
 }
 
-bool Sealer::Unseal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts,
-                    size_t count, const uint8_t* tag) {
+bool Encryptor::Decrypt(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
+                        size_t count, const uint8_t* tag) {
   GcmContext context;
   {
     std::lock_guard<std::mutex> lock(keys_mutex_);
@@ -86,14 +86,14 @@ bool Sealer::Unseal(const uint8_t* nonce, const SealPart& associated, const Seal
     if (generation >= keys_.size()) return false;
     context.SetKey(keys_[generation], false);
   }
-  return context.Open(nonce, associated, parts, count, tag);
+  return context.Decrypt(nonce, associated, parts, count, tag);
 }
 
-bool Sealer::IsStale(const uint8_t* nonce) {
-  const Nonce sealed = Nonce::Read(nonce);
+bool Encryptor::IsStale(const uint8_t* nonce) {
+  const Nonce parsed_nonce = Nonce::Read(nonce);
   std::lock_guard<std::mutex> lock(keys_mutex_);
-  return IsStaleSeal(keys_.size() - 1 - sealed.generation,
-                     lanes_[sealed.lane].counter - sealed.counter, kReplayWindow);
+  return NeedsReencryption(keys_.size() - 1 - parsed_nonce.generation,
+                           lanes_[parsed_nonce.lane].counter - parsed_nonce.counter, kReplayWindow);
 }
 
 }  // namespace dwcp

@@ -1,4 +1,4 @@
-// Encrypts and authenticates ("seals") the frames of one direction of one session. Thread-safe: a
+// Encrypts and authenticates the frames of one direction of one session. Thread-safe: a
 // thread locks a free lane and takes that lane's next counter, so no two encryptions share a nonce.
 //
 // A chunk is encrypted once, when it is built, and a retransmission sends the identical bytes. It
@@ -16,24 +16,25 @@
 
 namespace dwcp {
 
-struct SealLimits {
+struct KeyUsageLimits {
   // The key is rotated after this many bytes (2^36 AES blocks). That keeps an attacker's advantage
   // below 2^-57, the same margin as in TLS 1.3.
   uint64_t bytes_per_key = uint64_t{1} << 40;
   uint64_t frames_per_lane_and_key = uint64_t{1} << 32;
 };
 
-class Sealer {
+class Encryptor {
  public:
-  Sealer(const uint8_t* secret, size_t key_bytes, SealLimits limits = {});
+  Encryptor(const uint8_t* secret, size_t key_bytes, KeyUsageLimits limits = {});
 
   // Encrypts `parts` in place. `associated` is the frame's header exactly as it will be sent.
-  void SealChunk(const SealPart& associated, const SealPart* parts, size_t count, uint8_t* nonce,
-                 uint8_t* tag);
-  void SealSmall(const SealPart& associated, const SealPart& part, uint8_t* nonce, uint8_t* tag);
+  void EncryptChunk(const CipherSpan& associated, const CipherSpan* parts, size_t count,
+                    uint8_t* nonce, uint8_t* tag);
+  void EncryptSmall(const CipherSpan& associated, const CipherSpan& part, uint8_t* nonce,
+                    uint8_t* tag);
   // Decrypts in place a frame that this object encrypted, so that it can be re-encrypted.
-  bool Unseal(const uint8_t* nonce, const SealPart& associated, const SealPart* parts, size_t count,
-              const uint8_t* tag);
+  bool Decrypt(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
+               size_t count, const uint8_t* tag);
   // Whether a frame with this nonce must be re-encrypted before it is resent: it used an earlier
   // key, or the nonce counter has since advanced by half of the receiver's replay window.
   bool IsStale(const uint8_t* nonce);
@@ -47,8 +48,8 @@ class Sealer {
     uint64_t frames = 0;  // under this generation's key
   };
 
-  void Seal(uint32_t first_lane, uint32_t lanes, const SealPart& associated, const SealPart* parts,
-            size_t count, uint8_t* nonce, uint8_t* tag);
+  void Encrypt(uint32_t first_lane, uint32_t lanes, const CipherSpan& associated,
+               const CipherSpan* parts, size_t count, uint8_t* nonce, uint8_t* tag);
   // Locks one of `lanes` nonce counters ("lanes"), starting at `first_lane`, and stores its index
   // in `taken`. If other threads hold all of them, waits for `first_lane`.
   std::unique_lock<std::mutex> Take(uint32_t first_lane, uint32_t lanes, uint32_t* taken);
@@ -56,11 +57,11 @@ class Sealer {
   // Rotates the key first if its usage limit would be exceeded.
   GcmContext& ContextFor(Lane* lane, uint64_t bytes);
 
-  SealLimits limits_;
+  KeyUsageLimits limits_;
   std::mutex keys_mutex_;
   KeyChain chain_;
-  std::vector<SealKey> keys_;  // by generation: one for each `bytes_per_key`
-  uint64_t bytes_ = 0;         // under the current key
+  std::vector<CipherKey> keys_;  // by generation: one for each `bytes_per_key`
+  uint64_t bytes_ = 0;           // under the current key
   std::array<Lane, kLanes> lanes_;
 };
 
