@@ -23,6 +23,7 @@ export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const stamps = join(root, 'build', 'stamps');
 const ADDON = 'native/build/Release/dwcp.node';
 const WIRE = 'scripts/wire.mjs';
+const GENERATORS = [WIRE, 'scripts/wire-admin.mjs'];
 const BUNDLE = 'scripts/bundle.mjs';
 
 const header = (name) => `echo '#include <${name}>' | g++ -E -x c++ - > /dev/null`;
@@ -111,7 +112,14 @@ const OUTPUTS = ['node_modules', 'build/wire/wire.d.ts', ADDON, 'dist/src', 'dis
 export function setUpIfTouched() {
   const stamp = join(stamps, 'untouched');
   const begun = new Date();
-  const inputs = [...COMPILED, 'native', 'package-lock.json', 'scripts/setup.mjs', WIRE, BUNDLE];
+  const inputs = [
+    ...COMPILED,
+    'native',
+    'package-lock.json',
+    'scripts/setup.mjs',
+    ...GENERATORS,
+    BUNDLE,
+  ];
   const isSetUp = [stamp, ...OUTPUTS.map((path) => join(root, path))].every(existsSync);
   if (isSetUp && !wasTouched(inputs, statSync(stamp).mtimeMs)) return;
   setUp();
@@ -168,7 +176,7 @@ export function setUp({
     const env = { ...process.env, DWCP_NO_SETUP: '1' };
     run('npm', ['ci', '--include=dev', ...quietly], { env, quiet: true, by: download });
   });
-  const wireInputs = ['proto', 'package-lock.json', WIRE];
+  const wireInputs = ['proto', 'package-lock.json', ...GENERATORS];
   step('wire types', wireInputs, 'build/wire/wire.d.ts', () => run(process.execPath, [WIRE]));
   setUpNative();
   if (!packageOnly) setUpBenches();

@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { pbjs, pbts } from 'protobufjs-cli';
+import { adminService } from './wire-admin.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const require = createRequire(import.meta.url);
@@ -60,10 +61,11 @@ function patch(text, pattern, replacement) {
   return text.replace(pattern, () => replacement);
 }
 
+const admin = adminService(join(root, 'proto/admin.proto'));
 const files = {
   'protobuf.cjs': runtime(),
-  'wire.js': await classes('--no-comments', '--dependency', './protobuf.cjs'),
-  'wire.d.ts': await types(),
+  'wire.js': (await classes('--no-comments', '--dependency', './protobuf.cjs')) + admin.code,
+  'wire.d.ts': (await types()) + admin.types,
 };
 mkdirSync(join(root, 'build/wire'), { recursive: true });
 for (const [name, text] of Object.entries(files)) {

@@ -5,7 +5,8 @@ import { comparisonOf, differenceIn } from '../../src/actors/migration/compariso
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import { type MigrationEnded, OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
-import { receiptFromWire } from '../../src/agent/admin/status-wire.ts';
+import { adminMethods } from '../../src/agent/admin/methods.ts';
+import { receiptFromWire } from '../../src/agent/admin/migration-wire.ts';
 import { runAndFollow } from '../../src/cli/follow-plan.ts';
 import { PlanRun } from '../../src/protocols/placement/plans/plan-run.ts';
 import { systemRandom } from '../../src/system/random.ts';
@@ -45,7 +46,10 @@ test('the receipt names the comparison that was used', () => {
 });
 
 test('the receipt of an older agent is read as a comparison by CRC, and as unknown when cut short', () => {
-  const { verified, comparison } = receiptFromWire({ verified: false, comparedPages: 8 });
+  const { responseSerialize: write, responseDeserialize: read } = adminMethods.migrate;
+  const { receipt } = read(write({ receipt: { verified: false, comparedPages: 8 } }));
+  assert.ok(receipt);
+  const { verified, comparison } = receiptFromWire(receipt);
   assert.deepEqual([verified, comparison], [null, 'crc32c']);
 });
 

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 import { connect, type SecureVersion } from 'node:tls';
 import { AdminClient } from '../../src/agent/admin/client.ts';
+import { adminMethods, type UnaryName } from '../../src/agent/admin/methods.ts';
 import {
   type AdminService,
   type AdminServiceOptions,
@@ -184,6 +185,16 @@ test('a node that is no operator is refused, also for a migration, a backup and 
       coded('ERR_DWCP_IDENTITY'),
     );
   }
+  assert.deepEqual(node.calls, []);
+});
+
+test('every unary RPC of the proto refuses a certificate that is not an operator', async () => {
+  await asked(other, async (client) => {
+    for (const [name, { requestStream, responseStream }] of Object.entries(adminMethods)) {
+      if (requestStream || responseStream) continue;
+      await assert.rejects(client.call(name as UnaryName, {}), coded('ERR_DWCP_IDENTITY'), name);
+    }
+  });
   assert.deepEqual(node.calls, []);
 });
 

@@ -1,23 +1,33 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { dwcp } from '#wire';
+import type { Sendable } from '../../src/agent/admin/messages.ts';
+import { adminMethods, type MethodName, type Response } from '../../src/agent/admin/methods.ts';
 import {
   forecastFromWire,
   forecastToWire,
   planFromWire,
-  planToWire,
   verdictFromWire,
-  verdictToWire,
 } from '../../src/agent/admin/plan-wire.ts';
 import { FORECASTS, PLAN, VERDICT } from './samples.ts';
 
+function received<M extends MethodName>(name: M, response: Sendable<Response<M>>): Response<M> {
+  const { responseSerialize, responseDeserialize } = adminMethods[name];
+  return responseDeserialize(responseSerialize(response));
+}
+
 test('plans, verdicts and forecasts arrive at the command line as the agent has them', () => {
-  const plan = dwcp.AdminPlan.encode(planToWire(PLAN)).finish();
-  assert.deepEqual(planFromWire(dwcp.AdminPlan.decode(plan)), PLAN);
-  const verdict = dwcp.AdminVerdict.encode(verdictToWire(VERDICT)).finish();
-  assert.deepEqual(verdictFromWire(dwcp.AdminVerdict.decode(verdict)), VERDICT);
-  for (const forecast of FORECASTS) {
-    const bytes = dwcp.AdminForecast.encode(forecastToWire(forecast)).finish();
-    assert.deepEqual(forecastFromWire(dwcp.AdminForecast.decode(bytes)), forecast);
-  }
+  assert.deepEqual(planFromWire(received('runPlan', PLAN)), PLAN);
+  const { verdicts } = received('explainVm', { verdicts: [VERDICT] });
+  assert.deepEqual(verdicts.map(verdictFromWire), [VERDICT]);
+  const { forecasts } = received('listForecasts', { forecasts: FORECASTS.map(forecastToWire) });
+  assert.deepEqual(forecasts.map(forecastFromWire), FORECASTS);
+});
+
+test('a decoded message has every field in the order of the proto, with defaults for absent ones', () => {
+  const { moves } = received('runPlan', { moves: [{ vm: 'vm1', hold: { downtimeMs: 0 } }] });
+  assert.equal(
+    JSON.stringify(moves),
+    '[{"vm":"vm1","from":"","to":"","memoryBytes":0,"state":"","problem":null,"estimate":null,"warnings":[],"retries":0,' +
+      '"hold":{"isHolding":false,"downtimeMs":0,"cutoverAt":null,"isCuttingOver":false,"problem":null}}]',
+  );
 });

@@ -6,50 +6,31 @@ import { Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { StringDecoder } from 'node:string_decoder';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type {
-  Client,
-  ServerReadableStream,
-  ServerWritableStream,
-  sendUnaryData,
-  UntypedServiceImplementation,
-} from '@grpc/grpc-js';
-import type { dwcp } from '#wire';
+import type { Client, ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
+import type { admin } from '#wire';
 import type { Backup, ClusterRecovery, RestoreReport } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { toGrpcFailure } from './error.ts';
+import type { Sendable } from './messages.ts';
 import { adminMethods } from './methods.ts';
 
-type Part = dwcp.IAdminBackupPart;
+type Part = Sendable<admin.BackupPart>;
 type BackupCall = ServerWritableStream<object, Part>;
-type RestoreCall = ServerReadableStream<Part, object>;
+type RestoreCall = ServerReadableStream<admin.BackupPart, object>;
 
 const PART_BYTES = 256 << 10;
 /** The quota of definitions, with room for their indentation. */
 const FILE_BYTES_MAX = 384 * 2 ** 20;
 
-/** `authorize` throws unless the caller is an operator. */
-export function backupHandlers(
-  recovery: () => ClusterRecovery,
-  authorize: (call: BackupCall | RestoreCall) => void,
-): UntypedServiceImplementation {
-  const backUp = async (call: BackupCall): Promise<void> => {
-    authorize(call);
-    const { parts, ...summary } = await recovery().backupInParts();
-    Readable.from(messagesOf(parts, JSON.stringify(summary))).pipe(call as Writable);
-  };
-  const restore = async (call: RestoreCall): Promise<object> => {
-    authorize(call);
-    return { json: JSON.stringify(await recovery().restore(await receive(call))) };
-  };
-  return {
-    backup: (call: BackupCall) =>
-      backUp(call).catch((error: unknown) => call.emit('error', toGrpcFailure(error))),
-    restore: (call: RestoreCall, reply: sendUnaryData<object>) =>
-      restore(call).then(
-        (value) => reply(null, value),
-        (error: unknown) => reply(toGrpcFailure(error)),
-      ),
-  };
+export async function answerBackup(recovery: ClusterRecovery, call: BackupCall): Promise<void> {
+  const { parts, ...summary } = await recovery.backupInParts();
+  Readable.from(messagesOf(parts, JSON.stringify(summary))).pipe(call as Writable);
+}
+
+export async function answerRestore(
+  recovery: ClusterRecovery,
+  call: RestoreCall,
+): Promise<admin.RecoveryJson> {
+  return { json: JSON.stringify(await recovery.restore(await receive(call))) };
 }
 
 async function* messagesOf(parts: readonly string[], summaryJson: string): AsyncGenerator<Part> {

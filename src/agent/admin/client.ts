@@ -4,7 +4,6 @@
  */
 
 import { Client, type ServiceError, status } from '@grpc/grpc-js';
-import type { dwcp } from '#wire';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -36,27 +35,20 @@ import type { DefinedVm, VmSpec } from '../../ports/vms.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { ClusterVm } from '../inventory.ts';
 import { downloadBackup, uploadBackup } from './backup.ts';
-import { moveCheckFromWire } from './check-wire.ts';
 import { fromGrpcError } from './error.ts';
 import { membersFromWire } from './group-wire.ts';
-import { type AdminMethod, adminMethods, type MessageClass } from './methods.ts';
+import { omitEmpty, type Sendable } from './messages.ts';
+import { adminMethods, type Request, type Response, type UnaryName } from './methods.ts';
 import {
-  forecastFromWire,
-  goalToWire,
-  movesFromWire,
-  planFromWire,
-  verdictFromWire,
-} from './plan-wire.ts';
-import type { RecoveryAnswer, RecoveryOrder } from './recovery.ts';
-import {
-  type AgentStatus,
-  guestFromWire,
   migrateRequestToWire,
   migrationFromWire,
+  moveCheckFromWire,
   progressFromWire,
   receiptFromWire,
-  statusFromWire,
-} from './status-wire.ts';
+} from './migration-wire.ts';
+import { forecastFromWire, movesFromWire, planFromWire, verdictFromWire } from './plan-wire.ts';
+import type { RecoveryAnswer, RecoveryOrder } from './recovery.ts';
+import { type AgentStatus, guestFromWire, statusFromWire } from './status-wire.ts';
 import { clientCredentials } from './tls.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
@@ -99,169 +91,158 @@ export class AdminClient {
   }
 
   async status(): Promise<AgentStatus> {
-    return statusFromWire(await this.#call(adminMethods.status, {}));
+    return statusFromWire(await this.call('status', {}));
   }
 
   async guests(): Promise<readonly GuestStatus[]> {
-    return (await this.#call(adminMethods.listGuests, {})).guests.map(guestFromWire);
+    return (await this.call('listGuests', {})).guests.map(guestFromWire);
   }
 
   async migrations(): Promise<readonly MigrationStatus[]> {
-    return (await this.#call(adminMethods.listMigrations, {})).migrations.map(migrationFromWire);
+    return (await this.call('listMigrations', {})).migrations.map(migrationFromWire);
   }
 
   async checkMove(guest: string, options: MigrateOptions): Promise<MoveCheck> {
-    return moveCheckFromWire(
-      await this.#call(adminMethods.checkMove, migrateRequestToWire(guest, options)),
-    );
+    return moveCheckFromWire(await this.call('checkMove', migrateRequestToWire(guest, options)));
   }
 
   async cancel(migrationId: string): Promise<void> {
-    await this.#call(adminMethods.cancel, { migrationId });
+    await this.call('cancel', { migrationId });
   }
 
   async claim(guest: string, terms: ClaimTerms = {}): Promise<ClaimReceipt> {
-    const { from = '', discardCopy = false, resumeCopy = false } = terms;
-    const request = { guest, from, discardCopy, resumeCopy };
-    const { epoch, resumed, isCopyUndecided } = await this.#callSlow(adminMethods.claim, request);
-    return isCopyUndecided ? { guest, epoch, resumed, isCopyUndecided } : { guest, epoch, resumed };
+    const reply = await this.#callSlow('claim', { ...terms, guest });
+    return { guest, ...omitEmpty(reply, 'isCopyUndecided') };
   }
 
   async setMaxBandwidth(peer: string, bytesPerSec: number): Promise<void> {
-    await this.#call(adminMethods.setMaxBandwidth, { peer, bytesPerSec });
+    await this.call('setMaxBandwidth', { peer, bytesPerSec });
   }
 
   async limitMigration(migrationId: string, bytesPerSec: number): Promise<void> {
-    await this.#call(adminMethods.limitMigration, { migrationId, bytesPerSec });
+    await this.call('limitMigration', { migrationId, bytesPerSec });
   }
 
   async setLinkMode(peer: string, policy: LinkMode | 'auto'): Promise<void> {
-    await this.#call(adminMethods.setLinkMode, { peer, policy });
+    await this.call('setLinkMode', { peer, policy });
   }
 
   async groupMembers(): Promise<readonly GroupMember[]> {
-    return membersFromWire(await this.#call(adminMethods.listGroup, {}));
+    return membersFromWire(await this.call('listGroup', {}));
   }
 
   async joinGroup(address: HostPort): Promise<readonly GroupMember[]> {
-    return membersFromWire(await this.#call(adminMethods.joinGroup, address));
+    return membersFromWire(await this.call('joinGroup', address));
   }
 
   async changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
-    return membersFromWire(await this.#call(adminMethods.changeGroup, change));
+    return membersFromWire(await this.call('changeGroup', change));
   }
 
   async startGuest(kind: string, name: string, options: object): Promise<GuestStatus> {
     const optionsJson = JSON.stringify(options);
-    return guestFromWire(
-      await this.#callSlow(adminMethods.startGuest, { kind, name, optionsJson }),
-    );
+    return guestFromWire(await this.#callSlow('startGuest', { kind, name, optionsJson }));
   }
 
   async localDomains(): Promise<readonly string[]> {
-    return (await this.#call(adminMethods.listLocalDomains, {})).names;
+    return (await this.call('listLocalDomains', {})).names;
   }
 
   /** Always empty from an older agent. */
   async unmanagedDomains(): Promise<readonly string[]> {
-    return (await this.#call(adminMethods.listLocalDomains, {})).unmanaged;
+    return (await this.call('listLocalDomains', {})).unmanaged;
   }
 
   /** Resolves with warnings for the operator. */
   async adoptDomain(options: DomainOptions): Promise<readonly string[]> {
-    const { name, sharedDisks = [], disksAreCurrent = false, autostart } = options;
-    const choice = { autostart: autostart === true, noAutostart: autostart === false };
-    const request = { name, sharedDisks: [...sharedDisks], disksAreCurrent, ...choice };
-    return (await this.#call(adminMethods.adoptDomain, request)).warnings;
+    const request = { ...options, noAutostart: options.autostart === false };
+    return (await this.call('adoptDomain', request)).warnings;
   }
 
   async releaseGuest(guest: string): Promise<void> {
-    await this.#call(adminMethods.releaseGuest, { guest });
+    await this.call('releaseGuest', { guest });
   }
 
   async proposePlan(goal: PlanGoal): Promise<Plan> {
     const isHeld = goal.hold === true || goal.cutoverAt !== undefined;
-    const method = isHeld ? adminMethods.proposeHeldPlan : adminMethods.proposePlan;
-    return planFromWire(await this.#call(method, goalToWire(goal)));
+    const method = isHeld ? 'proposeHeldPlan' : 'proposePlan';
+    return planFromWire(await this.call(method, goal));
   }
 
   async cutoverPlan(id: string): Promise<Plan> {
-    return planFromWire(await this.#call(adminMethods.cutoverPlan, { id }));
+    return planFromWire(await this.call('cutoverPlan', { id }));
   }
 
   async runPlan(id: string): Promise<Plan> {
-    return planFromWire(await this.#call(adminMethods.runPlan, { id }));
+    return planFromWire(await this.call('runPlan', { id }));
   }
 
   async stopPlan(id: string): Promise<Plan> {
-    return planFromWire(await this.#call(adminMethods.stopPlan, { id }));
+    return planFromWire(await this.call('stopPlan', { id }));
   }
 
   async moves(): Promise<GroupMoves> {
-    return movesFromWire(await this.#call(adminMethods.listMoves, {}));
+    return movesFromWire(await this.call('listMoves', {}));
   }
 
   async explain(vm: string): Promise<readonly HostVerdict[]> {
-    return (await this.#call(adminMethods.explainVm, { vm })).verdicts.map(verdictFromWire);
+    return (await this.call('explainVm', { vm })).verdicts.map(verdictFromWire);
   }
 
   async defineVm(vm: string, spec: VmSpec | null, autostart = false): Promise<void> {
-    const method = autostart ? adminMethods.defineAutostartVm : adminMethods.defineVm;
-    await this.#call(method, { vm, specJson: JSON.stringify(spec) });
+    const method = autostart ? 'defineAutostartVm' : 'defineVm';
+    await this.call(method, { vm, specJson: JSON.stringify(spec) });
   }
 
   async clusterVms(): Promise<readonly ClusterVm[]> {
-    return JSON.parse((await this.#call(adminMethods.listClusterVms, {})).json) as ClusterVm[];
+    return JSON.parse((await this.call('listClusterVms', {})).json) as ClusterVm[];
   }
 
   async prepareShutdown(options: ShutdownOptions): Promise<ShutdownProgress> {
-    const { isOver, remaining, killed } = await this.#call(adminMethods.prepareShutdown, options);
-    return { isOver, remaining, killed };
+    return this.call('prepareShutdown', options);
   }
 
   async setDrained(host: string, isDrained: boolean): Promise<void> {
-    await this.#call(adminMethods.setDrained, { host, isDrained });
+    await this.call('setDrained', { host, isDrained });
   }
 
   async definedVms(): Promise<readonly (DefinedVm | DefinedDomain)[]> {
-    return JSON.parse((await this.#call(adminMethods.listDefinedVms, {})).json) as DefinedVm[];
+    return JSON.parse((await this.call('listDefinedVms', {})).json) as DefinedVm[];
   }
 
   /** Resolves with the host on which the VM was started. */
   async startVm(vm: string, host = ''): Promise<string> {
-    return (await this.#callSlow(adminMethods.startVm, { vm, host })).host;
+    return (await this.#callSlow('startVm', { vm, host })).host;
   }
 
   async stopVm(vm: string, force = false, alreadyOff = false): Promise<string> {
-    const [method, request] = [adminMethods.stopVm, { vm, force, alreadyOff }];
-    return (await (force ? this.#callSlow(method, request) : this.#call(method, request))).host;
+    const [method, request] = ['stopVm', { vm, force, alreadyOff }] as const;
+    return (await (force ? this.#callSlow(method, request) : this.call(method, request))).host;
   }
 
   async setRules(vm: string, rules: VmRules | null): Promise<void> {
     const rulesJson = rules === null ? '' : JSON.stringify(rules);
-    await this.#call(adminMethods.setVmRules, { vm, rulesJson });
+    await this.call('setVmRules', { vm, rulesJson });
   }
 
   async rules(): Promise<ReadonlyMap<string, VmRules>> {
-    const { rules } = await this.#call(adminMethods.listVmRules, {});
-    return new Map(
-      rules.map(({ vm, rulesJson }) => [vm ?? '', JSON.parse(rulesJson ?? '') as VmRules]),
-    );
+    const { rules } = await this.call('listVmRules', {});
+    return new Map(rules.map(({ vm, rulesJson }) => [vm, JSON.parse(rulesJson) as VmRules]));
   }
 
   async forecasts(): Promise<readonly PeerForecast[]> {
-    return (await this.#call(adminMethods.listForecasts, {})).forecasts.map(forecastFromWire);
+    return (await this.call('listForecasts', {})).forecasts.map(forecastFromWire);
   }
 
   /** Returns a login link to the agent's web UI, valid once and for one minute. */
   async openPage(): Promise<string> {
-    return (await this.#call(adminMethods.openPage, {})).url;
+    return (await this.call('openPage', {})).url;
   }
 
   /** Applies the rollout request, if one is given, and returns the agent's feature flags. */
   async rollout(order?: RolloutOrder): Promise<readonly FlagStatus[]> {
     const orderJson = order === undefined ? '' : JSON.stringify(order);
-    return JSON.parse((await this.#call(adminMethods.rollout, { orderJson })).flagsJson);
+    return JSON.parse((await this.call('orderRollout', { orderJson })).flagsJson);
   }
 
   async recovery<O extends RecoveryOrder>(order: O): Promise<RecoveryAnswer<O['type']>> {
@@ -278,11 +259,11 @@ export class AdminClient {
       if (!isOlderAgent) throw fromGrpcError(error as ServiceError, this.#address);
     }
     const request = { json: JSON.stringify(order) };
-    return JSON.parse((await this.#call(adminMethods.recovery, request, withinMs)).json);
+    return JSON.parse((await this.call('orderRecovery', request, withinMs)).json);
   }
 
   async plans(): Promise<readonly Plan[]> {
-    return (await this.#call(adminMethods.listPlans, {})).plans.map(planFromWire);
+    return (await this.call('listPlans', {})).plans.map(planFromWire);
   }
 
   migrate(
@@ -291,7 +272,7 @@ export class AdminClient {
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationReceipt> {
     const isHeld = options.hold === true || options.cutoverAt !== undefined;
-    const method = isHeld ? adminMethods.migrateHeld : adminMethods.migrate;
+    const method = isHeld ? 'migrateHeld' : 'migrate';
     return this.#follow(method, migrateRequestToWire(guest, options), onProgress);
   }
 
@@ -310,7 +291,7 @@ export class AdminClient {
         leaving.abort();
       };
       const request = migrateRequestToWire(guest, { ...options, hold: true });
-      this.#follow(adminMethods.migrateHeld, request, look, leaving.signal).then(resolve, reject);
+      this.#follow('migrateHeld', request, look, leaving.signal).then(resolve, reject);
     });
   }
 
@@ -318,15 +299,16 @@ export class AdminClient {
     migrationId: string,
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationReceipt> {
-    return this.#follow(adminMethods.cutover, { migrationId }, onProgress);
+    return this.#follow('cutover', { migrationId }, onProgress);
   }
 
-  #follow<Q extends MessageClass>(
-    { path, requestSerialize, responseDeserialize }: AdminMethod<Q, typeof dwcp.AdminMigrateEvent>,
-    request: Parameters<Q['encode']>[0],
+  #follow<M extends 'migrate' | 'migrateHeld' | 'cutover'>(
+    method: M,
+    request: Sendable<Request<M>>,
     onProgress: (progress: MigrationProgress) => void,
     signal?: AbortSignal,
   ): Promise<MigrationReceipt> {
+    const { path, requestSerialize, responseDeserialize } = adminMethods[method];
     const stream = this.#client.makeServerStreamRequest(
       path,
       requestSerialize,
@@ -336,7 +318,7 @@ export class AdminClient {
     signal?.addEventListener('abort', () => stream.cancel());
     return new Promise((resolve, reject) => {
       let receipt: MigrationReceipt | null = null;
-      stream.on('data', (event: ReturnType<typeof responseDeserialize>) => {
+      stream.on('data', (event: Response<M>) => {
         if (event.progress) onProgress(progressFromWire(event.progress));
         if (event.receipt) receipt = receiptFromWire(event.receipt);
       });
@@ -352,33 +334,35 @@ export class AdminClient {
   }
 
   /** Waits for a VM to start or exit, for as long as the agent answers other calls. */
-  #callSlow<Q extends MessageClass, A extends MessageClass>(
-    method: AdminMethod<Q, A>,
-    request: Parameters<Q['encode']>[0],
-  ): Promise<ReturnType<A['decode']>> {
+  #callSlow<M extends UnaryName>(method: M, request: Sendable<Request<M>>): Promise<Response<M>> {
     const silence = new AbortController();
     const probe = (): unknown => this.migrations().catch((error) => silence.abort(error));
     const probes = setInterval(probe, PROBE_EVERY_MS);
-    const answer = this.#call(method, request, PROCESS_WITHIN_MS, silence.signal);
+    const answer = this.call(method, request, PROCESS_WITHIN_MS, silence.signal);
     return answer.finally(() => clearInterval(probes));
   }
 
-  #call<Q extends MessageClass, A extends MessageClass>(
-    method: AdminMethod<Q, A>,
-    request: Parameters<Q['encode']>[0],
+  /** Calls any RPC that does not stream. The methods above add conversions and longer timeouts. */
+  call<M extends UnaryName>(
+    method: M,
+    request: Sendable<Request<M>>,
     withinMs: number = ANSWER_WITHIN_MS,
     signal?: AbortSignal,
-  ): Promise<ReturnType<A['decode']>> {
-    const { path, requestSerialize, responseDeserialize } = method;
+  ): Promise<Response<M>> {
+    const { path, requestSerialize, responseDeserialize } = adminMethods[method];
     const deadline = Date.now() + withinMs;
     return new Promise((resolve, reject) => {
-      const call = this.#client.makeUnaryRequest<
-        Parameters<Q['encode']>[0],
-        ReturnType<A['decode']>
-      >(path, requestSerialize, responseDeserialize, request, { deadline }, (error, value) => {
-        if (error !== null) reject(signal?.reason ?? fromGrpcError(error, this.#address));
-        else if (value !== undefined) resolve(value);
-      });
+      const call = this.#client.makeUnaryRequest(
+        path,
+        requestSerialize,
+        responseDeserialize,
+        request,
+        { deadline },
+        (error, value) => {
+          if (error !== null) reject(signal?.reason ?? fromGrpcError(error, this.#address));
+          else if (value !== undefined) resolve(value);
+        },
+      );
       signal?.addEventListener('abort', () => call.cancel());
     });
   }

@@ -5,24 +5,24 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Subject } from 'rxjs';
 import { z } from 'zod';
-import { dwcp } from '#wire';
+import type { admin } from '#wire';
 import { adminChannels } from '../../actors/assembly/admin-channel.ts';
 import { checked } from '../../actors/schemas.ts';
 import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
-import { moveCheckToWire } from './check-wire.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
-import { type AdminMethods, adminMethods } from './methods.ts';
+import type { Sendable } from './messages.ts';
+import { adminMethods, type Request, type Response } from './methods.ts';
 import {
-  guestFromWire,
   migrateOptionsFromWire,
   progressFromWire,
   progressToWire,
   receiptFromWire,
-  receiptToWire,
-} from './status-wire.ts';
+} from './migration-wire.ts';
+import { guestFromWire } from './status-wire.ts';
 
+/** What one agent may ask of another. An RPC that is not listed is never forwarded. */
 const METHODS = [
   ...(['listGuests', 'checkMove', 'cancel', 'limitMigration', 'migrate', 'cutover'] as const),
   /** Asks for the latest event of a migration that `migrate` or `cutover` began to follow. */
@@ -43,7 +43,7 @@ const requestSchema = z.object({
 const FOLLOW_EVERY_MS = 200;
 const FOLLOWED_MAX = 256;
 
-type Event = dwcp.AdminMigrateEvent.$Properties;
+type Event = Sendable<admin.MigrateEvent>;
 
 /** An operator's requests about migrations. Each runs here or on the migration's source. */
 export class Migrations {
@@ -56,7 +56,7 @@ export class Migrations {
     adminChannels.get(node)?.serve((request) => this.#serve(request));
   }
 
-  migrate(request: dwcp.AdminMigrateRequest, operator: string): FollowedMigration {
+  migrate(request: admin.MigrateRequest, operator: string): FollowedMigration {
     const source = this.#sourceOfVm(request.guest);
     if (source === null) return this.#migrateHere(request, operator);
     const message = adminMethods.migrate.requestSerialize(request);
@@ -76,15 +76,10 @@ export class Migrations {
     ]);
   }
 
-  async check(
-    request: dwcp.AdminMigrateRequest,
-    operator: string,
-  ): Promise<dwcp.AdminMoveCheck.$Properties> {
+  async check(request: admin.MigrateRequest, operator: string): Promise<Sendable<admin.MoveCheck>> {
     const source = this.#sourceOfVm(request.guest);
     if (source !== null) return this.#ask(source, 'checkMove', request, operator);
-    return moveCheckToWire(
-      await this.#node.checkMove(request.guest, migrateOptionsFromWire(request)),
-    );
+    return this.#node.checkMove(request.guest, migrateOptionsFromWire(request));
   }
 
   async cancel(migrationId: string, operator: string): Promise<void> {
@@ -134,7 +129,7 @@ export class Migrations {
   }
 
   #migrateHere(
-    request: dwcp.AdminMigrateRequest,
+    request: admin.MigrateRequest,
     operator: string,
   ): FollowedMigration & { id: string } {
     const session = this.#node.migrate(request.guest, migrateOptionsFromWire(request));
@@ -150,7 +145,7 @@ export class Migrations {
       // The migration goes on at its source when the operator stops watching.
       while (progress$.observed) {
         const answer = await this.#call(source, 'follow', id, this.#node.id);
-        const { progress, receipt } = dwcp.AdminMigrateEvent.decode(answer);
+        const { progress, receipt } = adminMethods.migrate.responseDeserialize(answer);
         if (receipt) return receiptFromWire(receipt);
         if (progress) progress$.next(progressFromWire(progress));
         await delay(FOLLOW_EVERY_MS);
@@ -163,12 +158,12 @@ export class Migrations {
   async #ask<M extends Unary>(
     host: string,
     method: M,
-    request: Parameters<AdminMethods[M]['requestSerialize']>[0],
+    request: Sendable<Request<M>>,
     operator: string,
-  ): Promise<ReturnType<AdminMethods[M]['responseDeserialize']>> {
+  ): Promise<Response<M>> {
     const { requestSerialize, responseDeserialize } = adminMethods[method];
-    const answer = await this.#call(host, method, requestSerialize(request as never), operator);
-    return responseDeserialize(answer) as never;
+    const answer = await this.#call(host, method, requestSerialize(request), operator);
+    return responseDeserialize(answer);
   }
 
   async #call(host: string, method: Method, request: Buffer, operator: string): Promise<Buffer> {
@@ -196,32 +191,36 @@ export class Migrations {
     const node = this.#node;
     switch (method) {
       case 'listGuests':
-        return adminMethods.listGuests.responseSerialize({ guests: [...node.guests()] });
+        return adminMethods.listGuests.responseSerialize({ guests: node.guests() });
       case 'checkMove': {
-        const asked = dwcp.AdminMigrateRequest.decode(request);
+        const asked = adminMethods.checkMove.requestDeserialize(request);
         const check = await node.checkMove(asked.guest, migrateOptionsFromWire(asked));
-        return adminMethods.checkMove.responseSerialize(moveCheckToWire(check));
+        return adminMethods.checkMove.responseSerialize(check);
       }
       case 'cancel':
-        await node.cancel(dwcp.AdminCancelRequest.decode(request).migrationId);
+        await node.cancel(adminMethods.cancel.requestDeserialize(request).migrationId);
         return new Uint8Array();
       case 'limitMigration': {
-        const { migrationId, bytesPerSec } = dwcp.AdminLimitMigrationRequest.decode(request);
+        const { migrationId, bytesPerSec } =
+          adminMethods.limitMigration.requestDeserialize(request);
         await node.setMigrationBandwidth(migrationId, bytesPerSec);
         return new Uint8Array();
       }
       case 'migrate': {
-        const session = this.#migrateHere(dwcp.AdminMigrateRequest.decode(request), operator);
+        const session = this.#migrateHere(
+          adminMethods.migrate.requestDeserialize(request),
+          operator,
+        );
         return this.#keep(session.id, session);
       }
       case 'cutover': {
-        const { migrationId } = dwcp.AdminCancelRequest.decode(request);
+        const { migrationId } = adminMethods.cutover.requestDeserialize(request);
         return this.#keep(`${migrationId} cutover`, followCutover(node, migrationId));
       }
       case 'follow': {
         const event = this.#followed.get(request.toString()) ?? lostSight(node.id);
         if (event instanceof Error) throw event;
-        return dwcp.AdminMigrateEvent.encode(event).finish();
+        return adminMethods.migrate.responseSerialize(event);
       }
     }
   }
@@ -239,9 +238,7 @@ export class Migrations {
       // `done` has the same error.
       error: () => {},
     });
-    done
-      .finally(() => following.unsubscribe())
-      .then((receipt) => note({ receipt: receiptToWire(receipt) }), note);
+    done.finally(() => following.unsubscribe()).then((receipt) => note({ receipt }), note);
     return Buffer.from(key);
   }
 }

@@ -2,58 +2,35 @@
  * Converts cluster members, membership changes and consensus state to and from admin service
  * messages.
  */
-import type { dwcp } from '#wire';
+import type { admin } from '#wire';
 import { recordFromWire, recordToWire } from '../../actors/sync/record-wire.ts';
-import type { GroupChange, GroupMember } from '../../api.ts';
+import type { GroupChange, GroupMember, GroupView } from '../../api.ts';
 import type { GroupConsensus } from '../../ports/group/group.ts';
-import type { ClusterView } from '../../ports/group/ownership.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { Health } from '../health.ts';
+import { emptyAsNull, narrowed, omitEmpty, type Sendable } from './messages.ts';
 
-export function membersToWire(members: readonly GroupMember[]): {
-  members: dwcp.IAdminGroupMember[];
-} {
+export function membersToWire(members: readonly GroupMember[]): Sendable<admin.GroupMembers> {
   return {
-    members: members.map((member) => ({
-      ...member,
-      vms: [...member.vms],
-      address: member.address ?? '',
-      record: member.record ? recordToWire(member.record) : null,
-    })),
+    members: members.map((each) => ({ ...each, record: each.record && recordToWire(each.record) })),
   };
 }
 
-export function membersFromWire({ members }: dwcp.AdminGroupMembers): readonly GroupMember[] {
-  return members.map(
-    ({
-      host,
-      vote,
-      connected,
-      health,
-      vms,
-      address,
-      record,
-      isOlder,
-      isDrained,
-      isWitness,
-      shutdownWaitMs,
-    }) => ({
-      host: host ?? '',
-      vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
-      address: address || null,
-      connected: connected ?? null,
-      health: health === 'dead' || health === 'suspect' ? health : 'alive',
-      vms: vms ?? [],
-      ...(isDrained ? { isDrained } : {}),
-      ...(isWitness ? { isWitness } : {}),
-      ...(shutdownWaitMs ? { shutdownWaitMs } : {}),
-      ...(isOlder ? { isOlder } : {}),
-      ...(record ? { record: recordFromWire(record) } : {}),
-    }),
-  );
+export function membersFromWire({ members }: admin.GroupMembers): readonly GroupMember[] {
+  return members.map(memberFromWire);
 }
 
-export function changeFromWire(request: dwcp.AdminChangeGroupRequest): GroupChange {
+function memberFromWire({ record, ...wire }: admin.GroupMember): GroupMember {
+  const { vote, health } = wire;
+  const member = omitEmpty(wire, 'isDrained', 'isWitness', 'shutdownWaitMs', 'isOlder');
+  return narrowed({
+    ...emptyAsNull(member, 'address'),
+    vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
+    health: health === 'dead' || health === 'suspect' ? health : 'alive',
+    ...(record && { record: recordFromWire(record) }),
+  });
+}
+
+export function changeFromWire(request: admin.ChangeGroupRequest): GroupChange {
   const { type, host, by, hostIsFenced, engine, why, vm } = request;
   if (type === 'add') return { type, host };
   if (type === 'remove') return { type, host, hostIsFenced };
@@ -67,61 +44,18 @@ export function changeFromWire(request: dwcp.AdminChangeGroupRequest): GroupChan
   });
 }
 
-export function clusterToWire(cluster: ClusterView): dwcp.IAdminCluster {
+export function groupFromWire({ consensus, cluster, ...wire }: admin.Group): GroupView {
   return {
-    identity: cluster.identity ?? '',
-    upgradeWaitsFor: [...cluster.upgradeWaitsFor],
-    disagreeing: [...cluster.disagreeing],
-    isOutvoted: cluster.isOutvoted,
-    problem: cluster.problem ?? '',
+    ...emptyAsNull(wire, 'leader', 'problem'),
+    ...(consensus && { consensus: consensusFromWire(consensus) }),
+    ...(cluster && { cluster: emptyAsNull(cluster, 'identity', 'problem') }),
   };
 }
 
-export function clusterFromWire(wire: dwcp.IAdminCluster): ClusterView {
+function consensusFromWire(wire: admin.Consensus): GroupConsensus {
   return {
-    identity: wire.identity || null,
-    upgradeWaitsFor: wire.upgradeWaitsFor ?? [],
-    disagreeing: wire.disagreeing ?? [],
-    isOutvoted: wire.isOutvoted === true,
-    problem: wire.problem || null,
-  };
-}
-
-export function healthToWire(health: Health): dwcp.IAdminHealth {
-  return { ...health, problems: [...health.problems], warnings: [...health.warnings] };
-}
-
-export function healthFromWire(wire: dwcp.IAdminHealth): Health {
-  return {
-    hasQuorum: wire.hasQuorum === true,
-    isReady: wire.isReady === true,
-    problems: wire.problems ?? [],
-    warnings: wire.warnings ?? [],
-  };
-}
-
-export function consensusToWire(consensus: GroupConsensus): dwcp.IAdminConsensus {
-  const motions = consensus.motions.map((motion) => ({ ...motion, by: [...motion.by] }));
-  return { ...consensus, motions, reputes: [...consensus.reputes] };
-}
-
-export function consensusFromWire(wire: dwcp.IAdminConsensus): GroupConsensus {
-  return {
+    ...emptyAsNull(wire, 'sinceMs'),
     engine: wire.engine === 'pbft' ? 'pbft' : 'raft',
-    era: wire.era ?? 1,
-    sinceMs: wire.sinceMs || null,
-    why: wire.why ?? '',
-    motions: (wire.motions ?? []).map(({ what, by, needed }) => ({
-      what: what ?? '',
-      by: by ?? [],
-      needed: needed ?? 0,
-    })),
-    reputes: (wire.reputes ?? []).map((repute) => ({
-      host: repute.host ?? '',
-      suspicion: repute.suspicion ?? 0,
-      suspectedOf: repute.suspectedOf || null,
-      convictedOf: repute.convictedOf || null,
-      isQuarantined: repute.isQuarantined === true,
-    })),
+    reputes: wire.reputes.map((repute) => emptyAsNull(repute, 'suspectedOf', 'convictedOf')),
   };
 }

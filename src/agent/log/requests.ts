@@ -1,7 +1,7 @@
 /** Logs what operators ask of a VM, and why a request was refused. */
 import type { Logger } from 'pino';
 import { DwcpError } from '../../util/errors.ts';
-import type { AdminMethods } from '../admin/methods.ts';
+import type { MethodName } from '../admin/methods.ts';
 
 /** The admin methods that change a VM, each with the end of "the VM was ...". */
 const ACTIONS: Readonly<Record<string, string>> = {
@@ -14,7 +14,8 @@ const ACTIONS: Readonly<Record<string, string>> = {
   stopVm: 'stopped',
   claim: 'claimed',
   migrate: 'migrated',
-} satisfies Partial<Record<keyof AdminMethods, string>>;
+  migrateHeld: 'migrated',
+} satisfies Partial<Record<MethodName, string>>;
 
 type Request = Partial<Record<'vm' | 'guest' | 'name' | 'specJson', string>>;
 

@@ -1,0 +1,249 @@
+/** What the agent does for each RPC. `service.ts` calls a handler only for an authorized operator. */
+import type { X509Certificate } from 'node:crypto';
+import type { ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
+import type { Logger } from 'pino';
+import type { AdminRpcs, admin } from '#wire';
+import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../../api.ts';
+import { libvirtGuest } from '../../hypervisors/libvirt-guest.ts';
+import type { Credentials } from '../../identity/credentials.ts';
+import { bestTracking } from '../../native.ts';
+import { assert } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { healthOf } from '../health.ts';
+import { clusterVms, collectReports } from '../inventory.ts';
+import { type RequestLog, requestLog } from '../log/requests.ts';
+import { answerRollout } from '../rollout/wire.ts';
+import { answerBackup, answerRestore } from './backup.ts';
+import { toGrpcFailure } from './error.ts';
+import type { FollowedMigration } from './follow-cutover.ts';
+import { Migrations } from './forwarding.ts';
+import { changeFromWire, membersToWire } from './group-wire.ts';
+import type { Sendable } from './messages.ts';
+import type { MethodName, Request, Response } from './methods.ts';
+import { migrationToWire, progressToWire } from './migration-wire.ts';
+import { forecastToWire, goalFromWire, rulesFromWire, specFromWire } from './plan-wire.ts';
+import { answerRecovery, type RecoveryService } from './recovery.ts';
+import { statusToWire } from './status-wire.ts';
+
+export interface HandlerOptions extends RecoveryService {
+  /** The TLS credentials. When the caller reloads them, the service uses the new ones. */
+  readonly credentials: Credentials;
+  /** Builds the handle for `node.adopt` from a request. */
+  readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
+  /** Returns a web UI login link for this operator. Undefined if the agent serves no web UI. */
+  readonly openPage?: (operator: string, isRevoked: () => boolean) => string;
+  readonly migrations?: Migrations;
+  readonly logger?: Logger;
+}
+
+type Reply<M extends MethodName> = Sendable<Response<M>>;
+
+/** The operator's name comes from the certificate, never from the request. */
+export type Handler<Input, Output> = (
+  input: Input,
+  operator: string,
+  certificate: X509Certificate,
+) => Output | Promise<Output>;
+
+/** One for every RPC of the proto. A handler that streams gets the call instead of the request. */
+type Handlers = {
+  readonly [M in MethodName]: AdminRpcs[M] extends { responseStream: true }
+    ? Handler<ServerWritableStream<Request<M>, Reply<M>>, void>
+    : AdminRpcs[M] extends { requestStream: true }
+      ? Handler<ServerReadableStream<Request<M>, Reply<M>>, Reply<M>>
+      : Handler<Request<M>, Reply<M>>;
+};
+
+export function adminHandlers(options: HandlerOptions): Handlers {
+  const { node } = options;
+  const migrations = options.migrations ?? new Migrations(node);
+  const startedMs = performance.now();
+  const proposePlan: Handlers['proposePlan'] = (goal) => node.placement.propose(goalFromWire(goal));
+  const migrate: Handlers['migrate'] = (call, operator) =>
+    stream(
+      call,
+      () => migrations.migrate(call.request, operator),
+      requestLog(options.logger, 'migrate', call.request),
+    );
+  return {
+    migrate,
+    migrateHeld: migrate,
+    cutover: (call, operator) =>
+      stream(call, () => migrations.cutover(call.request.migrationId, operator)),
+    backup: (call) => answerBackup(node.recovery, call),
+    restore: (call) => answerRestore(node.recovery, call),
+    status: () =>
+      statusToWire({
+        node: node.id,
+        ...node.address,
+        uptimeMs: Math.round(performance.now() - startedMs),
+        guests: node.guests(),
+        peers: node.peers(),
+        group: node.group(),
+        owners: node.owners(),
+        contentCache: node.contentCache(),
+        dirtyTracking: bestTracking(),
+        warnings: node.warnings(),
+        health: healthOf(node),
+        waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
+        heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
+      }),
+    listGuests: () => ({ guests: node.guests() }),
+    listMigrations: () => ({
+      migrations: node.migrations().map(migrationToWire),
+    }),
+    checkMove: (request, operator) => migrations.check(request, operator),
+    cancel: async ({ migrationId }, operator) => {
+      await migrations.cancel(migrationId, operator);
+      return {};
+    },
+    claim: ({ guest, from, discardCopy, resumeCopy }, operator) =>
+      node.claim(guest, operator, { from: from || undefined, discardCopy, resumeCopy }),
+    setMaxBandwidth: (request) => {
+      if (!node.peers().some((peer) => peer.id === request.peer)) {
+        throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `${node.id} has no peer "${request.peer}"`, {
+          hint: '"dwcp status" lists the peers of this agent.',
+        });
+      }
+      node.setMaxBandwidth(request.peer, request.bytesPerSec);
+      return {};
+    },
+    limitMigration: async ({ migrationId, bytesPerSec }, operator) => {
+      await migrations.limit(migrationId, bytesPerSec, operator);
+      return {};
+    },
+    setLinkMode: async (request) => {
+      await node.setLinkMode(request.peer, request.policy as LinkMode | 'auto');
+      return {};
+    },
+    listGroup: () => membersToWire(node.groupMembers()),
+    joinGroup: async ({ host, port }) => membersToWire(await node.joinGroup({ host, port })),
+    changeGroup: async (request) => membersToWire(await node.changeGroup(changeFromWire(request))),
+    startGuest: async (request) => {
+      const handle = options.makeGuest(request.kind, request.name, request.optionsJson);
+      return guestOf(node, await node.adopt(handle));
+    },
+    releaseGuest: async (request) => {
+      await node.release(request.guest);
+      return {};
+    },
+    proposePlan,
+    proposeHeldPlan: proposePlan,
+    cutoverPlan: ({ id }) => node.placement.cutover(id),
+    runPlan: ({ id }, operator) => node.placement.run(id, operator),
+    stopPlan: ({ id }) => node.placement.stop(id),
+    listPlans: () => ({ plans: node.placement.plans() }),
+    listMoves: () => node.placement.moves(),
+    explainVm: async ({ vm }) => ({ verdicts: await node.placement.explain(vm) }),
+    defineVm: async ({ vm, specJson }) => {
+      await node.vms.define(vm, specFromWire(specJson));
+      return {};
+    },
+    defineAutostartVm: async ({ vm, specJson }) => {
+      await node.vms.define(vm, specFromWire(specJson), { autostart: true });
+      return {};
+    },
+    listClusterVms: async () => {
+      // In a large cluster, asking for the migrations opens the links that are closed when idle.
+      if (node.peers().length + 1 < node.groupMembers().length) await node.placement.moves();
+      const reports = await collectReports(node, (host) => migrations.guestsOf(host));
+      return { json: JSON.stringify(clusterVms(node, reports)) };
+    },
+    setDrained: async ({ host, isDrained }) => {
+      await (isDrained ? node.maintenance.drain(host) : node.maintenance.reopen(host));
+      return {};
+    },
+    prepareShutdown: ({ isPowerOff }) => node.maintenance.prepareShutdown({ isPowerOff }),
+    listDefinedVms: async () => ({
+      json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),
+    }),
+    listLocalDomains: async () => ({
+      names: await node.domains.local(),
+      unmanaged: await node.domains.local('unmanaged'),
+    }),
+    adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
+      const changes = {
+        ...(sharedDisks.length > 0 && { sharedDisks }),
+        ...((autostart || noAutostart) && { autostart }),
+      };
+      await node.adopt(libvirtGuest({ name, disksAreCurrent, ...changes }));
+      const objection = node.domains.objectionTo(name);
+      if (objection === null) return {};
+      return {
+        warnings: [`other hosts will refuse it: ${objection.message}. ${objection.hint ?? ''}`],
+      };
+    },
+    startVm: ({ vm, host }) => node.vms.start(vm, host ? { host } : {}),
+    stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
+    setVmRules: async ({ vm, rulesJson }) => {
+      await node.placement.setRules(vm, rulesFromWire(rulesJson));
+      return {};
+    },
+    listForecasts: () => ({
+      forecasts: node.placement.forecasts().map(forecastToWire),
+    }),
+    listVmRules: () => ({
+      rules: [...node.placement.rules()].map(([vm, rules]) => {
+        return { vm, rulesJson: JSON.stringify(rules) };
+      }),
+    }),
+    openPage: (_request, operator, certificate) => {
+      const isRevoked = (): boolean => options.credentials.isRevoked(certificate);
+      if (options.openPage !== undefined) return { url: options.openPage(operator, isRevoked) };
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${node.id} serves no web UI`, {
+        hint: 'Start its agent with "dwcp agent", which serves the web UI on metrics.listen.',
+      });
+    },
+    orderRecovery: async ({ json }, operator) => ({
+      json: JSON.stringify(await answerRecovery(options, json, operator)),
+    }),
+    orderRollout: ({ orderJson }, operator) => answerRollout(node.flags, orderJson, operator),
+  };
+}
+
+function guestOf(node: DwcpNode, name: string): GuestStatus {
+  const guest = node.guests().find((each) => each.name === name);
+  assert(guest !== undefined, `the adopted guest ${name} is listed`);
+  return guest;
+}
+
+/** Streams a migration's progress and result. If the client disconnects, the migration continues. */
+async function stream(
+  call: ServerWritableStream<object, Sendable<admin.MigrateEvent>>,
+  begin: () => FollowedMigration | Promise<FollowedMigration>,
+  log: RequestLog | null = null,
+): Promise<void> {
+  let hasBegun = false;
+  const fail = (error: unknown): void => {
+    // A migration that has begun logs its own end.
+    if (!hasBegun) log?.failed(error);
+    call.emit('error', toGrpcFailure(error));
+  };
+  try {
+    const session = await begin();
+    const progress = session.progress$.subscribe({
+      next: (each) => {
+        hasBegun = true;
+        // Drop progress samples while the client is slow. The receipt is always sent.
+        if (!call.cancelled && !call.writableNeedDrain)
+          call.write({ progress: progressToWire(each) });
+      },
+      // The failure is reported through `session.done` below.
+      error: () => {},
+    });
+    call.once('cancelled', () => progress.unsubscribe());
+    session.done.then(
+      (receipt) => {
+        progress.unsubscribe();
+        call.write({ receipt });
+        call.end();
+      },
+      (error: unknown) => {
+        progress.unsubscribe();
+        fail(error);
+      },
+    );
+  } catch (error) {
+    fail(error);
+  }
+}

@@ -1,0 +1,88 @@
+/** Converts migrations between the node's types and the admin service's messages. */
+import { type admin, dwcp } from '#wire';
+import type {
+  MigrateOptions,
+  MigrationProgress,
+  MigrationReceipt,
+  MigrationStatus,
+  MoveCheck,
+  Problem,
+} from '../../api.ts';
+import { verdictOf } from '../../protocols/migration/verdict.ts';
+import { blank, emptyAsNull, narrowed, omitEmpty, type Sendable } from './messages.ts';
+
+export function migrateRequestToWire(
+  guest: string,
+  options: MigrateOptions,
+): Sendable<admin.MigrateRequest> {
+  return { guest, ...options, noSharedRam: options.sharedRam === false };
+}
+
+/** The request's fields have the names of the options; 0, false and empty mean unset. The node checks the values. */
+export function migrateOptionsFromWire(wire: admin.MigrateRequest): MigrateOptions {
+  const { guest: _guest, to, diskChoices, overwriteDisks, noSharedRam, ...scalars } = wire;
+  return {
+    to,
+    ...Object.fromEntries(Object.entries(scalars).filter(([, value]) => value)),
+    ...(noSharedRam && { sharedRam: false }),
+    ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
+  };
+}
+
+export function moveCheckFromWire(wire: admin.MoveCheck): MoveCheck {
+  return { ...omitEmpty(wire, 'notes'), memory: wire.memory === 'direct' ? 'direct' : 'stream' };
+}
+
+export function problemFromWire(wire: admin.Problem | null): Problem | null {
+  return wire && emptyAsNull(wire, 'hint');
+}
+
+export function progressToWire({ etaMs, ...rest }: MigrationProgress): Sendable<admin.Progress> {
+  return { ...rest, eta: etaMs && { lowMs: etaMs.low, highMs: etaMs.high } };
+}
+
+export function progressFromWire(wire: admin.Progress): MigrationProgress {
+  const { eta, reason, maxBandwidth, hold, ...counters } = wire;
+  return narrowed({
+    ...counters,
+    etaMs: eta && { low: eta.lowMs, high: eta.highMs },
+    reason,
+    maxBandwidth,
+    hold: hold && { ...hold, problem: problemFromWire(hold.problem) },
+  });
+}
+
+export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
+  return narrowed({
+    ...emptyAsNull(
+      wire,
+      'transport',
+      'transportFallback',
+      'memory',
+      'memoryReason',
+      'unverifiedReason',
+    ),
+    // For older agents, `verified: false` can also mean that the memory comparison was interrupted,
+    // so the verdict also uses the number of differing pages. They always compare by CRC32C.
+    verified: verdictOf(wire.differentPages, wire.verified === true),
+    comparison: wire.comparedPages ? (wire.comparison === 'keyed' ? 'keyed' : 'crc32c') : null,
+  });
+}
+
+export function migrationToWire(migration: MigrationStatus): Sendable<admin.Migration> {
+  const { code: errorCode, message: errorMessage, hint: errorHint } = migration.error ?? {};
+  return { ...migration, progress: progressToWire(migration), errorCode, errorMessage, errorHint };
+}
+
+export function migrationFromWire(wire: admin.Migration): MigrationStatus {
+  const { guest, from, to, errorCode: code, errorMessage: message, errorHint: hint } = wire;
+  return {
+    ...progressFromWire(wire.progress ?? blank(dwcp.AdminProgress)),
+    guest,
+    from,
+    to,
+    side: wire.side === 'destination' ? 'destination' : 'source',
+    error: code ? problemFromWire({ code, message, hint }) : null,
+    receipt: wire.receipt && receiptFromWire(wire.receipt),
+  };
+}
