@@ -1,5 +1,5 @@
 /** The resources that an agent uses, and the test for sustained growth. */
-import { lstatSync, readdirSync, readFileSync } from 'node:fs';
+import { lstatSync, readdirSync, readFileSync, type Stats } from 'node:fs';
 import { join } from 'node:path';
 
 const MIB = 2 ** 20;
@@ -48,11 +48,20 @@ export function anonymousBytes(pid: number): number {
   return 1024 * Number(/^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 }
 
-function usedBytes(path: string): number {
+export function usedBytes(path: string): number {
+  return sumBelow(path, ({ blocks }) => blocks * 512);
+}
+
+/** Counts directories, sockets and links too. */
+export function countFiles(path: string): number {
+  return sumBelow(path, () => 1);
+}
+
+function sumBelow(path: string, measure: (stat: Stats) => number): number {
   try {
     const stat = lstatSync(path);
     const names = stat.isDirectory() ? readdirSync(path) : [];
-    return names.reduce((sum, name) => sum + usedBytes(join(path, name)), stat.blocks * 512);
+    return names.reduce((sum, name) => sum + sumBelow(join(path, name), measure), measure(stat));
   } catch (error) {
     // The running agent may remove a file during the walk.
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0;

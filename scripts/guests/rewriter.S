@@ -8,6 +8,8 @@
 # and prints "kvmclock" once KVM has filled them in. NO_KVMCLOCK leaves that out, for TCG.
 # With DISK_BLOCKS, on the machine "pc", each tick also checks and stamps one of that many 4 KiB blocks of the first
 # IDE disk, and prints "BAD block" for a stale one.
+# With REBOOTABLE too, it obeys the power button, and counts on from the highest tick on its disk, which it prints as
+# "boot N". A tick is printed after its write, so it never repeats, even across power cuts.
     .set FIRST_PAGE, 0x100000
     .set END, FIRST_PAGE + PAGES * 4096
     .set STAMP_STEP, 0x9e3779b1
@@ -17,6 +19,9 @@
     .set APIC_TIMER_MODE, 0xfee00320
     .set APIC_TIMER_PERIOD, 0xfee00380
     .set APIC_TIMER_DIVIDER, 0xfee003e0
+    .set PM, 0x600                # ACPI's registers: status at +0, enable at +2, control at +4
+    .set PM_PCI_CONFIG, 0x80000b00
+    .set BUTTON, 0x100
     .set TIMER_VECTOR, 0x20
     .set TICK_NS, 1000000000 / TICKS_PER_SEC
     .set MSR_KVM_WALL_CLOCK, 0x4b564d00
@@ -29,6 +34,12 @@
     .macro say text
     mov $\text, %si
     call print
+    .endm
+
+    .macro port_write port, value, register
+    mov $\port, %dx
+    mov $\value, \register
+    out \register, %dx
     .endm
 
     .code16
@@ -95,6 +106,29 @@ fill:
     say clock_text
     .endif
 
+    .ifdef REBOOTABLE
+    # No BIOS has given ACPI's registers an address.
+    port_write 0xcf8, PM_PCI_CONFIG + 0x40, %eax
+    port_write 0xcfc, PM + 1, %eax
+    port_write 0xcf8, PM_PCI_CONFIG + 0x80, %eax
+    port_write 0xcfc, 1, %al
+    port_write PM + 2, BUTTON, %ax
+
+    xor %esi, %esi            # the highest tick so far
+    movl $DISK_BLOCKS, TICKS
+1:  mov $0x20, %cl            # read
+    call start_transfer
+2:  in %dx, %eax
+    loop 2b
+    cmp %eax, %esi
+    cmovb %eax, %esi
+    decl TICKS
+    jnz 1b
+    mov %esi, TICKS
+    say boot_text
+    call print_ticks
+    .endif
+
 tick:
     mov $PAGES_PER_TICK, %ecx
     jecxz count
@@ -122,6 +156,21 @@ count:
     call stamp_block
     .endif
     say tick_text
+    call print_ticks
+    .ifdef REBOOTABLE
+    mov $PM, %dx
+    in %dx, %ax
+    test $BUTTON, %ax
+    jz 1f
+    port_write PM + 4, 0x2000, %ax    # sleep state 0 is "off"
+    jmp .
+    .endif
+1:  sti
+    hlt
+    cli
+    jmp tick
+
+print_ticks:
     mov TICKS, %ebx
     mov $8, %cx
 1:  rol $4, %ebx
@@ -131,11 +180,7 @@ count:
     call put
     loop 1b
     mov $10, %al
-    call put
-    sti
-    hlt
-    cli
-    jmp tick
+    jmp put
 
 timer:
     addr32 movl $0, APIC_END_OF_INTERRUPT
@@ -214,6 +259,7 @@ put:
 
 digits: .ascii "0123456789abcdef"
 tick_text: .asciz "tick "
+boot_text: .asciz "boot "
 clock_text: .asciz "kvmclock\n"
 bad_text: .asciz "BAD page\n"
     .align 8

@@ -33,6 +33,8 @@ export interface DomainPlan {
   readonly dirtyBytesPerSec?: number;
   readonly sharedRam?: 'file' | 'memfd';
   readonly disk?: DiskPlan;
+  /** The firmware guest obeys the power button, and checks its disk across boots. */
+  readonly rebootable?: boolean;
   /** Adds a network card on `br0`. Linux answers pings at this address. */
   readonly address?: string;
   readonly tpm?: boolean;
@@ -87,6 +89,15 @@ export async function buildDomain(
 }
 
 async function firmware(shared: string, plan: DomainPlan, memoryBytes: number): Promise<string> {
+  return `<loader type='rom'>${await buildFirmware(shared, plan, memoryBytes)}</loader>`;
+}
+
+/** Assembles the firmware guest in `shared`, and returns the path of its image. */
+export async function buildFirmware(
+  shared: string,
+  plan: DomainPlan,
+  memoryBytes: number,
+): Promise<string> {
   const { fillPercent = 50, dirtyBytesPerSec = MIB, disk } = plan;
   const pages = Math.floor(Math.min((memoryBytes * fillPercent) / 100, 2000 * MIB) / PAGE_BYTES);
   const symbols = {
@@ -95,11 +106,12 @@ async function firmware(shared: string, plan: DomainPlan, memoryBytes: number): 
     TICKS_PER_SEC,
     NO_KVMCLOCK: 1,
     ...(disk === undefined ? {} : { DISK_BLOCKS: (disk.workBytes ?? MIB) / PAGE_BYTES }),
+    ...(plan.rebootable ? { REBOOTABLE: 1 } : {}),
   };
   const image = join(shared, `${plan.name}.rom`);
   const definitions = Object.entries(symbols).map(([key, value]) => `${key}=${value}`);
   await runScript('guests/counter.mjs', image, 'rewriter', ...definitions);
-  return `<loader type='rom'>${image}</loader>`;
+  return image;
 }
 
 async function linux(shared: string, plan: DomainPlan): Promise<string> {

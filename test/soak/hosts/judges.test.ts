@@ -1,0 +1,172 @@
+/** Each judge of the soak of stock hosts fails on the bug that it should catch, and on nothing else. */
+import assert from 'node:assert/strict';
+import { appendFileSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { GuestHistory } from './guest-history.ts';
+import type { Guests } from './guests.ts';
+import { LogReader } from './log-reader.ts';
+import { Operator } from './operator.ts';
+import { type Step, sparedHost, stepsOf, TAKES_HOST_DOWN } from './schedule.ts';
+import { judgeGrowth, readUsage } from './usage.ts';
+import { type Criterion, Verdict } from './verdict.ts';
+import { VMS } from './vms.ts';
+
+const hex = (count: number): string => count.toString(16).padStart(8, '0');
+const boot = (tick: number): string => `boot ${hex(tick)}`;
+const ticks = (first: number, last: number): string[] =>
+  Array.from({ length: last - first + 1 }, (_, at) => `tick ${hex(first + at)}`);
+
+function failuresOf(
+  ...outputs: readonly (readonly [host: string, ...lines: string[]])[]
+): readonly Criterion[] {
+  const verdict = new Verdict();
+  const history = new GuestHistory('vm', verdict);
+  for (const [host, ...lines] of outputs) for (const line of lines) history.hear(host, line);
+  return verdict.failed;
+}
+
+function directoryFor(t: TestContext): string {
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-soak-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  return directory;
+}
+
+test('a guest that migrates, returns and boots from its last write passes', () => {
+  const failures = failuresOf(
+    ['a', boot(0), ...ticks(1, 9)],
+    ['b', ...ticks(12, 20)],
+    ['a', ...ticks(10, 11), ...ticks(21, 30)],
+    ['c', boot(31), ...ticks(32, 40)],
+  );
+  assert.deepEqual(failures, []);
+});
+
+test('two halves of lines that look like an old tick are not a second copy', () => {
+  assert.deepEqual(failuresOf(['b', ...ticks(1, 50)], ['a', ...ticks(7, 7), ...ticks(52, 60)]), []);
+});
+
+test('a source that resumes after its destination ran is a second copy', () => {
+  const failures = failuresOf(
+    ['a', ...ticks(1, 9)],
+    ['b', ...ticks(10, 20)],
+    ['a', ...ticks(10, 10)],
+  );
+  assert.deepEqual(failures, ['no second copy']);
+});
+
+test('a failover beside a running guest is a second copy', () => {
+  const failures = failuresOf(
+    ['a', ...ticks(1, 9)],
+    ['b', boot(9), ...ticks(10, 12)],
+    ['a', ...ticks(10, 12)],
+  );
+  assert.deepEqual(failures, ['no second copy']);
+});
+
+test('a boot from a disk that lacks the last write is a lost write', () => {
+  const failures = failuresOf(['a', ...ticks(1, 9)], ['b', boot(8), ...ticks(9, 20)]);
+  assert.deepEqual(failures, ['no lost write']);
+});
+
+test('a bad block or page that the guest reports fails the soak', () => {
+  assert.deepEqual(failuresOf(['a', 'BAD block']), ['no lost write']);
+  assert.deepEqual(failuresOf(['a', 'tick 00BAD page']), ['no corrupt memory']);
+});
+
+test('a VM that does not count, or counts on the host that it should leave, is left off', async () => {
+  const failuresWith = async (
+    ticksPerLook: number,
+    notOn?: string,
+  ): Promise<readonly Criterion[]> => {
+    let tick = 0;
+    const of = (): { highestTick: number } => {
+      tick += ticksPerLook;
+      return { highestTick: tick };
+    };
+    const [guests, verdict] = [{ of, hostOf: () => 'a' } as unknown as Guests, new Verdict()];
+    await new Operator({} as LibvirtCluster, guests, verdict).awaitRunning(VMS, notOn, 0);
+    return verdict.failed;
+  };
+  assert.deepEqual(await failuresWith(100), []);
+  assert.deepEqual(await failuresWith(0), ['no VM left off']);
+  assert.deepEqual(await failuresWith(100, 'a'), ['no VM left off']);
+});
+
+test('no line is lost or repeated when a log is rotated', (t) => {
+  const path = join(directoryFor(t), 'serial');
+  const reader = new LogReader(() => path);
+  assert.deepEqual(reader.lines(), []);
+  writeFileSync(path, 'one\ntwo\nth');
+  assert.deepEqual(reader.lines(), ['one', 'two']);
+  appendFileSync(path, 'ree\nfo');
+  renameSync(path, `${path}.0`);
+  writeFileSync(path, 'ur\n');
+  assert.deepEqual(reader.lines(), ['three', 'four']);
+  assert.deepEqual(reader.lines(), []);
+});
+
+function growthVerdict(
+  valueAt: (minute: number) => number,
+  { host = 'a', isDurable = false, minutes = 120 } = {},
+): Verdict {
+  const verdict = new Verdict();
+  const samples = Array.from({ length: minutes }, (_, minute) => {
+    const readings = [{ name: 'descriptors', value: valueAt(minute), allowance: 16, isDurable }];
+    return { atSec: 60 * minute, host, readings };
+  });
+  judgeGrowth(samples, 'a', verdict);
+  return verdict;
+}
+
+test('growth in the second hour fails, but a warm-up or peaks do not', () => {
+  assert.deepEqual(growthVerdict((minute) => minute).failed, ['no growth']);
+  assert.deepEqual(growthVerdict((minute) => Math.max(minute, 60)).failed, ['no growth']);
+  assert.deepEqual(growthVerdict((minute) => 10 * Math.min(minute, 60)).failed, []);
+  assert.deepEqual(growthVerdict((minute) => (minute % 5) * minute).failed, []);
+});
+
+test('on a host that restarts, only the data directory is judged for growth', () => {
+  assert.deepEqual(growthVerdict((minute) => minute, { host: 'b' }).failed, []);
+  assert.deepEqual(growthVerdict((minute) => minute, { host: 'b', isDurable: true }).failed, [
+    'no growth',
+  ]);
+});
+
+test('a run with few samples does not claim that nothing grew', () => {
+  assert.match(
+    growthVerdict(() => 1, { minutes: 10 })
+      .lines()
+      .join('\n'),
+    /not judged +no growth/,
+  );
+});
+
+test('a file that is left in the data directory or a run directory is counted', (t) => {
+  const root = directoryFor(t);
+  const files = (): number[] =>
+    readUsage(process.pid, (path) => join(root, path))
+      .filter(({ name }) => name.endsWith('files'))
+      .map(({ value }) => value);
+  for (const path of ['var/lib/dwcp', 'run/libvirt'])
+    mkdirSync(join(root, path), { recursive: true });
+  assert.deepEqual(files(), [1, 1]);
+  for (const path of ['var/lib/dwcp/x', 'run/libvirt/x']) writeFileSync(join(root, path), '');
+  assert.deepEqual(files(), [2, 2]);
+});
+
+test('a seed repeats its steps, which include every action and never restart the spared agent', () => {
+  const first = (seed: number): Step[] => {
+    const steps = stepsOf(seed);
+    return Array.from({ length: 200 }, () => steps.next().value);
+  };
+  assert.deepEqual(first(7), first(7));
+  assert.notDeepEqual(first(7), first(10));
+  assert.equal(new Set(first(7).map(({ action }) => action)).size, 11);
+  const restarts = first(7).filter(
+    ({ action }) => action === 'agent kill' || TAKES_HOST_DOWN.includes(action),
+  );
+  assert.ok(restarts.every(({ host }) => host !== sparedHost(7)));
+});

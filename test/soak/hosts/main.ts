@@ -1,0 +1,113 @@
+/** `npm run soak:hosts`: three stock hosts under migrations, drains, reboots, kills and cuts. */
+import { execFileSync } from 'node:child_process';
+import { appendFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Command } from 'commander';
+import { FENCING_COMMAND } from '../../../bench/libvirt/cluster/fencing.ts';
+import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { checkout } from '../../../src/lab/checkout.ts';
+import { HostSoak } from './host-soak.ts';
+import { HOSTS, type Step, sparedHost, stepsOf } from './schedule.ts';
+import { judgeGrowth, type Sample } from './usage.ts';
+import { Verdict } from './verdict.ts';
+import { VMS } from './vms.ts';
+
+interface Options {
+  readonly minutes: number;
+  readonly seed: number;
+  readonly fenceAfter: number;
+}
+
+const program: Command = new Command('npm run soak:hosts --')
+  .option('--minutes <n>', 'begin no step after this long', Number, 120)
+  .option('--seed <n>', 'of the steps', Number, Date.now() % 1_000_000)
+  .option('--fence-after <sec>', 'fencing.afterMs in seconds, at least 45', Number, 120)
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
+  .parse();
+const { minutes, seed, fenceAfter } = program.opts<Options>();
+if (!(minutes > 0)) program.error('--minutes takes a number above 0');
+if (!Number.isInteger(seed) || seed < 0) program.error('--seed takes a whole number');
+if (!(fenceAfter >= 45)) program.error('--fence-after must outlast the short cuts: at least 45');
+
+mkdirSync(join(checkout, 'build/soak'), { recursive: true });
+const logs = mkdtempSync(join(checkout, `build/soak/seed-${seed}-`));
+const verdict = new Verdict(say);
+const spared = sparedHost(seed);
+const samples: Sample[] = [];
+
+say(`seed ${seed}, ${minutes} minutes; the agent of ${spared} is never restarted; logs in ${logs}`);
+const fencing = { command: FENCING_COMMAND, afterMs: fenceAfter * 1000 };
+await withLibvirtCluster({ hosts: HOSTS, settings: { fencing } }, async (lab) => {
+  const soak = new HostSoak(lab, verdict, fencing.afterMs);
+  await run(soak).catch((error) =>
+    verdict.fail('no failed operation', `the soak broke off: ${error.stack}`),
+  );
+  soak.guests.close();
+  report(soak);
+  if (verdict.failed.length > 0) await keepLogs(lab);
+});
+process.exit(verdict.failed.length === 0 ? 0 : 1);
+
+async function run(soak: HostSoak): Promise<void> {
+  await soak.begin();
+  const startMs = performance.now();
+  const elapsedSec = (): number => Math.round((performance.now() - startMs) / 1000);
+  for (const step of stepsOf(seed)) {
+    if (verdict.isFatal) return;
+    if (elapsedSec() >= minutes * 60) break;
+    say(
+      `${new Date().toISOString().slice(11, 19)} ${`${elapsedSec()}`.padStart(5)} s  ${describe(step)}`,
+    );
+    const story = await soak.take(step);
+    if (story !== '') say(`${' '.repeat(20)}${story}`);
+    if (verdict.isFatal) return;
+    for (const host of HOSTS) {
+      const sample = { atSec: elapsedSec(), host, readings: soak.usage(host) };
+      samples.push(sample);
+      appendFileSync(join(logs, 'samples.jsonl'), `${JSON.stringify(sample)}\n`);
+    }
+  }
+  await soak.finish();
+  say(`ran for ${elapsedSec()} s`);
+}
+
+function describe({ action, host, peer, role, share, outageMs }: Step): string {
+  if (action === 'migration' || action === 'concurrent migrations') return action;
+  const where = action === 'link cut' ? `between ${host} and ${peer}` : `of ${host}`;
+  const length = action === 'link cut' || action === 'partition' ? ` for ${outageMs} ms` : '';
+  const when =
+    role === null ? '' : `, at ${Math.round(share * 100)} % of a migration with ${host} as ${role}`;
+  return `${action} ${where}${length}${when}`;
+}
+
+function report({ operator, guests }: HostSoak): void {
+  say('\nreached');
+  for (const [what, count] of [...operator.counts].sort())
+    say(`${`${count}`.padStart(8)}  ${what}`);
+  for (const vm of VMS)
+    say(`${`${guests.of(vm).highestTick}`.padStart(8)}  disk writes of ${vm.name}`);
+  say('\nusage');
+  for (const line of judgeGrowth(samples, spared, verdict).toSorted()) say(`  ${line}`);
+  say(`\n${verdict.lines().join('\n')}`);
+}
+
+async function keepLogs(lab: LibvirtCluster): Promise<void> {
+  for (const host of lab.hosts) {
+    const archive = ['-czf', join(logs, `${host.name}.tar.gz`), '-C', host.file('/')];
+    try {
+      execFileSync('tar', [...archive, 'var/log', 'var/lib/dwcp'], { stdio: 'ignore' });
+    } catch {
+      // tar also fails if a file changes while it is read, and the archive is still of use.
+    }
+    if (!host.isOn) continue;
+    const script =
+      'dwcp status; dwcp vm list --all; dwcp migrations; ps axf; journalctl -o short-precise';
+    writeFileSync(join(logs, `${host.name}.txt`), await host.run('sh', '-c', script).catch(String));
+  }
+  say(`the hosts' journals and data directories are in ${logs}`);
+}
+
+function say(text: string): void {
+  console.log(text);
+  appendFileSync(join(logs, 'soak.log'), `${text}\n`);
+}

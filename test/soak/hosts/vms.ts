@@ -1,0 +1,56 @@
+/** The VMs of the soak, set up as the README and the docs describe. */
+import {
+  buildFirmware,
+  type DomainPlan,
+  imageOf,
+  serialPath,
+} from '../../../bench/libvirt/cluster/domains.ts';
+import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+
+export interface Vm extends DomainPlan {
+  readonly firstHost: string;
+  /** Defined in dwcp, and run without libvirt. */
+  readonly isPlain?: boolean;
+}
+
+const MEMORY_BYTES = 32 * 2 ** 20;
+const GUEST = { memoryBytes: MEMORY_BYTES, rebootable: true, disk: { on: 'shared' } } as const;
+
+export const VMS: readonly Vm[] = [
+  { ...GUEST, name: 'web', firstHost: 'a' },
+  { ...GUEST, name: 'db', firstHost: 'b', dirtyBytesPerSec: 4 * 2 ** 20 },
+  { ...GUEST, name: 'local', firstHost: 'c', disk: { on: 'local' } },
+  { ...GUEST, name: 'plain', firstHost: 'a', isPlain: true },
+];
+
+export function canFailOver(vm: Vm): boolean {
+  return vm.disk?.on === 'shared';
+}
+
+/** Matches the command line of each of the VM's QEMUs. */
+export function qemuPattern({ name }: Vm): RegExp {
+  return new RegExp(`^\\S*qemu-system\\S* .*/${name}\\.rom`);
+}
+
+export async function createVm(lab: LibvirtCluster, vm: Vm): Promise<void> {
+  const { name, firstHost } = vm;
+  const [host, image] = [lab.host(firstHost), imageOf(vm)];
+  if (!vm.isPlain) {
+    await lab.launch(firstHost, vm);
+    // Without autostart, a VM with a local disk stays off after its host's reboot.
+    if (!canFailOver(vm)) await host.virsh('autostart', name);
+    await host.run('dwcp', 'vm', 'adopt', '--libvirt', name, '--shared-disk', lab.shared);
+    return;
+  }
+  await host.run('qemu-img', 'create', '-f', 'raw', image, '16M');
+  await host.run(
+    ...['dwcp', 'vm', 'define', name, '--shared-disk', image, '--'],
+    ...['-machine', 'pc', '-accel', 'tcg', '-m', `${MEMORY_BYTES / 2 ** 20}M`],
+    ...['-nodefaults', '-display', 'none'],
+    ...['-bios', await buildFirmware(lab.shared, vm, MEMORY_BYTES)],
+    // QEMU's lock would stop a second copy that dwcp has failed to prevent.
+    ...['-drive', `id=root,file=${image},format=raw,if=ide,file.locking=off`],
+    ...['-chardev', `file,id=log,path=${serialPath(name)},append=on`, '-serial', 'chardev:log'],
+  );
+  await host.run('dwcp', 'vm', 'start', name, '--on', firstHost);
+}
