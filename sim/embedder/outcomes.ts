@@ -1,7 +1,7 @@
 /** Judges what the embedder's functions return and throw. */
 import { isGeneratorObject } from 'node:util/types';
 import { isObservable } from 'rxjs';
-import { DwcpError } from '../../src/util/errors.ts';
+import { DwcpError, isAbortError } from '../../src/util/errors.ts';
 
 const CAUSES_MAX = 8;
 
@@ -14,7 +14,7 @@ export function refuseUnstarted(who: 'agent' | 'operator', result: unknown): voi
 
 export function isAbort(error: unknown): boolean {
   if (error instanceof DwcpError) return error.code === 'ERR_DWCP_CANCELLED';
-  return error instanceof Error && error.name === 'AbortError';
+  return isAbortError(error);
 }
 
 /** True for the errors that a node's stop causes, also inside an error that wraps them. */

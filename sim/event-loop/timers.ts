@@ -1,6 +1,8 @@
 /** Node's timer functions and objects, on the clock of a simulated process. */
+
 import { AsyncResource } from 'node:async_hooks';
 import type { Timer } from '../../src/ports/clock.ts';
+import { abortError } from '../world/abort-error.ts';
 import type { SimProcess } from './process.ts';
 
 /** Node treats a longer delay as 1 ms. */
@@ -105,11 +107,6 @@ export class SimTimers {
 export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
   readonly ref?: boolean | undefined;
-}
-
-function abortError(signal: AbortSignal | undefined): Error {
-  const error = new Error('The operation was aborted', { cause: signal?.reason });
-  return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
 }
 
 /** Stands in for Node's `Timeout` and `Immediate`. */

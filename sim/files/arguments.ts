@@ -1,6 +1,7 @@
 /** Reads the arguments of `node:fs`, and rejects what Node rejects. */
 import { constants } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { abortError } from '../world/abort-error.ts';
 import { invalid, outOfRange, Unsupported } from './errors.ts';
 
 const { O_APPEND, O_CREAT, O_EXCL, O_RDONLY, O_RDWR, O_SYNC, O_TRUNC, O_WRONLY } = constants;
@@ -110,9 +111,7 @@ export function rangeOf(
 }
 
 export function throwIfAborted({ signal }: Options): void {
-  if (signal?.aborted !== true) return;
-  const error = new Error('The operation was aborted', { cause: signal.reason });
-  throw Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
+  if (signal?.aborted === true) throw abortError(signal);
 }
 
 /** A file's name, in the encoding that the caller asked for. */

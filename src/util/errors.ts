@@ -120,3 +120,8 @@ export function outcomeOf<T>(work: () => T): Outcome<T> {
  * from inside the call that started the operation.
  */
 export type Completion<T> = (outcome: Outcome<T>) => void;
+
+/** Node's own calls reject with this error when their signal is aborted. */
+export function isAbortError(thrown: unknown): boolean {
+  return thrown instanceof Error && thrown.name === 'AbortError';
+}

@@ -1,6 +1,6 @@
 /** The time for which one VM runs on this host, and the `run` handlers that follow it. */
 import type { GuestStatus, MigrationPhase } from '../../../api.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { DwcpError, isAbortError } from '../../../util/errors.ts';
 import type { ProtocolParts } from '../../protocols.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import { handlerFailed } from '../guarded.ts';
@@ -84,6 +84,6 @@ export class Stay {
 
 function isCausedByAbort(thrown: unknown, { aborted, reason }: AbortSignal): boolean {
   if (!aborted || !(thrown instanceof Error)) return false;
-  if (thrown === reason || thrown.cause === reason || thrown.name === 'AbortError') return true;
+  if (thrown === reason || thrown.cause === reason || isAbortError(thrown)) return true;
   return thrown instanceof DwcpError && thrown.code === 'ERR_DWCP_CLOSED';
 }

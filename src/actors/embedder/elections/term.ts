@@ -1,7 +1,7 @@
 /** The signal and the lease of one term, and the errors that its end causes. */
 import type { Lease, Term } from '../../../api.ts';
 import type { TermEnd } from '../../../protocols/elections/candidacy.ts';
-import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
+import { DwcpError, type ErrorCode, isAbortError } from '../../../util/errors.ts';
 
 const WHY: Readonly<Record<TermEnd, string>> = {
   expired: 'this host could not renew it in time',
@@ -55,5 +55,5 @@ export function termEnded(name: string, why: TermEnd): DwcpError {
 export function isCausedByEnd(thrown: unknown, signal: AbortSignal): boolean {
   if (!signal.aborted) return false;
   if (thrown instanceof DwcpError) return CAUSED_BY_END.includes(thrown.code);
-  return Object(thrown).name === 'AbortError';
+  return isAbortError(thrown);
 }

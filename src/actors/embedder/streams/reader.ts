@@ -6,7 +6,7 @@ import { Readable } from 'node:stream';
 import type { IncomingStream } from '../../../api.ts';
 import type { PipeReader } from '../../../ports/transport.ts';
 import { type Failure, failure, streamError } from '../../../protocols/streams/failures.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { DwcpError, isAbortError } from '../../../util/errors.ts';
 import { textOf } from '../actors/codec.ts';
 import { CONTAINED, containErrors, type EndParts } from './ends.ts';
 
@@ -157,7 +157,7 @@ export class StreamReader {
 /** What a handler's own calls reject with when the node stops. */
 function isInterruption(thrown: unknown): boolean {
   if (thrown instanceof DwcpError) return thrown.code === 'ERR_DWCP_CLOSED';
-  return thrown instanceof Error && thrown.name === 'AbortError';
+  return isAbortError(thrown);
 }
 
 /** An exception, its cause, and so on. */
