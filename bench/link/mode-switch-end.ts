@@ -149,9 +149,9 @@ class End {
       throw event.error;
     });
     this.#finish = () => {
-      const { landedPages, stalePages } = receiver.counters();
+      const { writtenPages, stalePages } = receiver.counters();
       // A stale page counts as arrived, although a newer version kept it from being written.
-      this.#finished((landedPages + stalePages) * PAGE_BYTES, 0, bulk);
+      this.#finished((writtenPages + stalePages) * PAGE_BYTES, 0, bulk);
     };
   }
 

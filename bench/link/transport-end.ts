@@ -102,7 +102,7 @@ function runEnd(plan: EndPlan): void {
     process.once('message', () => {
       finished = true;
       const spent = cpuSeconds();
-      const bytes = receiver.counters().landedBytes;
+      const bytes = receiver.counters().writtenBytes;
       const grownBytes = resident.stop();
       report({ type: 'landed', bytes, cpuSeconds: spent, grownBytes, digest: digest() });
       transport.close();

@@ -74,7 +74,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(
         env, "DiskImage",
-        {InstanceMethod<&ImageWrap::DecodedChunk>("landing"),
+        {InstanceMethod<&ImageWrap::WriteRegion>("writeRegion"),
          InstanceMethod<&ImageWrap::Scan>("scan"), InstanceMethod<&ImageWrap::Digests>("digests"),
          InstanceMethod<&ImageWrap::ForgetDigests>("forgetDigests"),
          InstanceMethod<&ImageWrap::Flush>("flush"), InstanceMethod<&ImageWrap::Close>("close")});
@@ -105,7 +105,7 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
     throw Napi::RangeError::New(info.Env(), "the page range is outside the disk");
   }
 
-  Napi::Value DecodedChunk(const Napi::CallbackInfo& info) {
+  Napi::Value WriteRegion(const Napi::CallbackInfo& info) {
     return RegionWrap::New(info.Env(), disk::OpenImage::RegionOf(image_));
   }
 

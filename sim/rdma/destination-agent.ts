@@ -166,7 +166,7 @@ class DestinationSession {
         if (isWritten) this.#takeWritten(seq, page, versions[index] as number);
         else this.#land(seq, page, versions[index] as number);
       }
-      this.#core.landed(seq);
+      this.#core.markWritten(seq);
       this.#around.watch.credits.landed(this.#number, seq);
     }
     // Send the acknowledgement before its refusals, as can happen when they use different streams.

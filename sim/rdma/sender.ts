@@ -114,7 +114,7 @@ export class RdmaSender {
       const { pages, named, isZeroCopy } = this.#staged.get(seq) as Staged;
       this.#staged.delete(seq);
       this.#batches.released(pages.length, named);
-      if (isZeroCopy) this.#batches.directEnded();
+      if (isZeroCopy) this.#batches.endZeroCopy();
     }
     this.#batches.told(refused);
   }
@@ -140,7 +140,7 @@ export class RdmaSender {
 
   #advance(): void {
     const core = this.#core;
-    for (let left = this.#batches.takeLanded(core.cumulative()); left > 0; left -= 1)
+    for (let left = this.#batches.takeWrittenChunks(core.cumulative()); left > 0; left -= 1)
       this.#around.batchLanded();
     for (
       let seq = core.pullReinjection(TCP_PATH);
@@ -148,7 +148,7 @@ export class RdmaSender {
       seq = core.pullReinjection(TCP_PATH)
     ) {
       const staged = this.#staged.get(seq) as Staged;
-      if (staged.isZeroCopy) this.#batches.directEnded();
+      if (staged.isZeroCopy) this.#batches.endZeroCopy();
       staged.isZeroCopy = false;
       this.#post(seq, staged.pages, null);
     }
@@ -161,9 +161,9 @@ export class RdmaSender {
     this.#sometimes('pages came back from TCP', this.#isOnTcp && inTurn !== null);
     this.#isOnTcp = inTurn === null;
     this.#sometimes('pages fell back to TCP', this.#isOnTcp);
-    const way = this.#batches.mayWriteDirectly() ? inTurn : null;
+    const way = this.#batches.mayWriteZeroCopy() ? inTurn : null;
     const isZeroCopy = way !== null;
-    if (isZeroCopy) this.#batches.directBegins();
+    if (isZeroCopy) this.#batches.beginZeroCopy();
     const pages = this.#batches.take(PAGES_PER_CHUNK);
     const seq = this.#core.reserve(CHUNK_BYTES, way?.path ?? TCP_PATH);
     if (isZeroCopy) this.#core.bind(seq);

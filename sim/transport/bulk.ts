@@ -275,7 +275,7 @@ class SimBulkStream implements BulkStream, Carrier {
   /** Sends a frame other than a chunk. It is encrypted with a fresh nonce every time. */
   #sendSmall(frame: SmallFrame, trace: string | number): void {
     if (this.#isClosed || this.#end === null) return;
-    const seal = this.#keys?.sealer.sealSmall(SMALL_FRAME_BYTES) ?? null;
+    const seal = this.#keys?.sealer.encryptSmall(SMALL_FRAME_BYTES) ?? null;
     const bytes = SMALL_FRAME_BYTES + (seal === null ? 0 : SEAL_BYTES);
     this.#send({ ...frame, seal }, bytes, trace);
   }

@@ -48,7 +48,7 @@ export interface LinkReceiveCore {
   mayAdmit(page: number, seq: number): boolean;
   admitPage(page: number, seq: number): boolean;
   admitBlock(firstPage: number, seq: number): boolean;
-  landed(seq: number): void;
+  markWritten(seq: number): void;
   holds(seq: number): boolean;
   ack(): LinkAck;
 }
@@ -63,7 +63,7 @@ export interface PageBatches {
   isResend(): boolean;
   built(named: number, lastSeq: number): void;
   released(pages: number, named: number): void;
-  takeLanded(cumulative: number): number;
+  takeWrittenChunks(cumulative: number): number;
   pendingPages(): number;
   mayName(): boolean;
   told(refusals: number): void;
@@ -73,10 +73,10 @@ export interface PageBatches {
    * form that can fail (deltas, references and zero-copy writes).
    */
   refused(first: number, pages: readonly number[]): number[] | null;
-  refusalsHeard(): number;
-  mayWriteDirectly(): boolean;
-  directBegins(): void;
-  directEnded(): void;
+  refusalsReceived(): number;
+  mayWriteZeroCopy(): boolean;
+  beginZeroCopy(): void;
+  endZeroCopy(): void;
 }
 
 /**
@@ -127,7 +127,7 @@ export interface CoreAddon {
   /** This and the next two functions are in `native/core/reuse.h`. */
   readonly mayBase: (seq: number, ackedSeq: number) => boolean;
   readonly isReplay: (isFreshNonce: boolean, isHeldChunk: boolean) => boolean;
-  readonly isStaleSeal: (laterKeys: number, laterNonces: number, window: number) => boolean;
+  readonly isStaleCiphertext: (laterKeys: number, laterNonces: number, window: number) => boolean;
 }
 
 export const LinkSendCore: CoreAddon['LinkSendCore'] = addon.LinkSendCore;
@@ -139,4 +139,4 @@ export const SeenNonces: CoreAddon['SeenNonces'] = addon.SeenNonces;
 export const PacingBucket: CoreAddon['PacingBucket'] = addon.PacingBucket;
 export const mayBase: CoreAddon['mayBase'] = addon.mayBase;
 export const isReplay: CoreAddon['isReplay'] = addon.isReplay;
-export const isStaleSeal: CoreAddon['isStaleSeal'] = addon.isStaleSeal;
+export const isStaleCiphertext: CoreAddon['isStaleCiphertext'] = addon.isStaleCiphertext;

@@ -136,14 +136,14 @@ export interface NativeEngine {
    * Whether the chunk with this sequence number has been written to the destination's memory. Null
    * once the transfer is closed.
    */
-  hasLanded(transfer: number, sequence: number): boolean | null;
+  isWritten(transfer: number, sequence: number): boolean | null;
   sendCounters(transfer: number): (PageSendCounters & { readonly localBytes: number }) | null;
   receiveCounters(
     transfer: number,
   ): (PageReceiveCounters & { readonly localBytes: number; readonly wireBytes: number }) | null;
   digestTable(transfer: number, isFinal: boolean): DigestTableHandle | null;
   /** Adds the pages that arrived since the last call to `into`. False if the transfer is closed. */
-  takeLanded(transfer: number, into: PageSet): boolean;
+  takeWrittenChunks(transfer: number, into: PageSet): boolean;
   /**
    * Sends a local program's byte stream to the peer. `listenPath` is a Unix socket to listen on, or
    * the descriptor of an open connection. A descriptor is duplicated, and only read from.
@@ -187,9 +187,9 @@ export interface SealedFrame {
 /**
  * Encrypts and authenticates the frames of one direction of a link. See `native/crypto/encryptor.h`.
  */
-export interface FrameSealer {
-  sealChunk(header: Uint8Array, body: Uint8Array): SealedFrame;
-  sealSmall(header: Uint8Array, body: Uint8Array): SealedFrame;
+export interface FrameEncryptor {
+  encryptChunk(header: Uint8Array, body: Uint8Array): SealedFrame;
+  encryptSmall(header: Uint8Array, body: Uint8Array): SealedFrame;
   unseal(
     header: Uint8Array,
     nonce: Uint8Array,
@@ -213,15 +213,15 @@ export interface EngineAddon {
     ioThreads: number,
     encodeThreads: number,
   ) => NativeEngine;
-  readonly FrameSealer: new (
+  readonly FrameEncryptor: new (
     secret: Uint8Array,
     keyBytes: number,
     bytesPerKey?: number,
     framesPerLaneAndKey?: number,
-  ) => FrameSealer;
+  ) => FrameEncryptor;
   readonly FrameOpener: new (secret: Uint8Array, keyBytes: number) => FrameOpener;
 }
 
 export const NativeEngine: EngineAddon['Engine'] = addon.Engine;
-export const FrameSealer: EngineAddon['FrameSealer'] = addon.FrameSealer;
+export const FrameEncryptor: EngineAddon['FrameEncryptor'] = addon.FrameEncryptor;
 export const FrameOpener: EngineAddon['FrameOpener'] = addon.FrameOpener;

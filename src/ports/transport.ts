@@ -327,7 +327,7 @@ export interface BulkLinkCounters {
   readonly wireBytesReceived: number;
   readonly chunksSent: number;
   readonly chunksReinjected: number;
-  readonly chunksLanded: number;
+  readonly chunksWritten: number;
   readonly chunksDuplicate: number;
   readonly chunksCorrupt: number;
   /** The size of the keys in use. 0 when frames carry only a checksum. */
@@ -340,7 +340,7 @@ export interface BulkLinkCounters {
    */
   readonly framesReplayed: number;
   /** Chunks encrypted a second time, under new keys or a fresh nonce. */
-  readonly chunksResealed: number;
+  readonly chunksReencrypted: number;
   readonly stagingBytes: number;
   readonly rdma: BulkRdmaCounters;
 }

@@ -229,16 +229,16 @@ export class NativeBulkLink implements BulkLink {
       ),
     );
     let last: PageReceiveCounters = {
-      landedPages: 0,
+      writtenPages: 0,
       stalePages: 0,
-      landedBytes: 0,
+      writtenBytes: 0,
       refusedPages: 0,
     };
     const counters = (): PageReceiveCounters => {
       const now = this.#engine.receiveCounters(handle);
       if (now !== null) {
-        const { landedPages, stalePages, landedBytes, refusedPages } = now;
-        last = { landedPages, stalePages, landedBytes, refusedPages };
+        const { writtenPages, stalePages, writtenBytes, refusedPages } = now;
+        last = { writtenPages, stalePages, writtenBytes, refusedPages };
       }
       return last;
     };
@@ -251,19 +251,19 @@ export class NativeBulkLink implements BulkLink {
         if (table === null) throw transferClosed();
         return digestTableOf(table);
       },
-      takeLanded: (into) => {
-        if (!this.#engine.takeLanded(handle, into)) throw transferClosed();
+      takeWrittenChunks: (into) => {
+        if (!this.#engine.takeWrittenChunks(handle, into)) throw transferClosed();
       },
-      hasLanded: (sequence) => {
-        const hasLanded = this.#engine.hasLanded(handle, sequence);
-        if (hasLanded === null) throw transferClosed();
-        return hasLanded;
+      isWritten: (sequence) => {
+        const isWritten = this.#engine.isWritten(handle, sequence);
+        if (isWritten === null) throw transferClosed();
+        return isWritten;
       },
       revoke: () => this.#engine.revokePages(handle),
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
-        this.#keep(region, last.landedPages);
+        this.#keep(region, last.writtenPages);
       },
     };
   }

@@ -173,9 +173,9 @@ test('a cancelled move counts its disks and goes on where it was; without its ba
   const reports: MigrationProgress[] = [];
   const moving = move('c', { diskChoices, maxBandwidth: MIB }, (each) => reports.push(each));
   const cancelled = assert.rejects(moving, { code: 'ERR_DWCP_CANCELLED' });
-  const landedBytes = (): number =>
+  const writtenBytes = (): number =>
     (statSync(diskChoices.data, { throwIfNoEntry: false })?.blocks ?? 0) * 512;
-  await until(() => landedBytes() >= MIB / 4, 'a part of the disk has landed');
+  await until(() => writtenBytes() >= MIB / 4, 'a part of the disk has landed');
   // The guest list shows the migration only after the agent next polls the guest.
   const moveId = async () => (await at.client.guests())[0]?.migrationId ?? '';
   await until(async () => (await moveId()) !== '', 'the guest is listed with its move');

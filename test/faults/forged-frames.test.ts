@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import {
   createRegion,
   digestPages,
-  FrameSealer,
+  FrameEncryptor,
   fillRegion,
   type NativeRegion,
 } from '../../src/native.ts';
@@ -30,8 +30,8 @@ interface Field {
   readonly pair: Pair;
   readonly region: NativeRegion;
   /** Encrypts with the source's keys, which lets the test impersonate the source. */
-  readonly sealer: FrameSealer;
-  landedPages(): number;
+  readonly sealer: FrameEncryptor;
+  writtenPages(): number;
   closeTransfer(): void;
   close(): void;
 }
@@ -42,15 +42,15 @@ async function field(): Promise<Field> {
   const region = createRegion({ name: 'sealed', sizeBytes: PAGES * 4096 });
   fillRegion(region, 5, 0);
   const receiver = pair.target.receivePages({ ...NAME, region }, () => {});
-  const sealer = new FrameSealer(keys.sendSecret, 16);
-  const landedPages = (): number => receiver.counters().landedPages;
+  const sealer = new FrameEncryptor(keys.sendSecret, 16);
+  const writtenPages = (): number => receiver.counters().writtenPages;
   // The source's own stream uses this key's first nonces, so skip past them.
   for (let drawn = 0; drawn < 1000; drawn += 1) {
-    sealer.sealChunk(Buffer.alloc(48), Buffer.alloc(1));
-    sealer.sealSmall(Buffer.alloc(48), Buffer.alloc(0));
+    sealer.encryptChunk(Buffer.alloc(48), Buffer.alloc(1));
+    sealer.encryptSmall(Buffer.alloc(48), Buffer.alloc(0));
   }
   const closeTransfer = (): void => receiver.close();
-  return { pair, region, sealer, landedPages, closeTransfer, close: () => pair.close() };
+  return { pair, region, sealer, writtenPages, closeTransfer, close: () => pair.close() };
 }
 
 /** Sends the frames on a new connection, and returns why the target closed it. */
@@ -108,7 +108,7 @@ test('a frame of any type with a bit flipped in header, nonce, body or tag ends 
     }
     assert.equal(own.pair.target.counters().framesForged, forged);
     assert.deepEqual(digestPages(own.region, 0, PAGES), before);
-    assert.equal(own.landedPages(), 0);
+    assert.equal(own.writtenPages(), 0);
     assertEqualMemory(await move(own.pair, MIB));
   } finally {
     own.close();
@@ -119,8 +119,8 @@ test('frames that nobody sealed, or somebody else did, end their stream, and tou
   const own = await field();
   try {
     const before = digestPages(own.region, 0, PAGES);
-    const stranger = new FrameSealer(Buffer.alloc(32, 99), 16);
-    const other = new FrameSealer(someKeys().receiveSecret, 16);
+    const stranger = new FrameEncryptor(Buffer.alloc(32, 99), 16);
+    const other = new FrameEncryptor(someKeys().receiveSecret, 16);
     const ack = { type: FRAME_TYPE.ack, ...NAME, seq: 0, credit: 1e12 };
     const cases: readonly (readonly [string, Buffer, RegExp])[] = [
       [
@@ -160,7 +160,7 @@ test('frames that nobody sealed, or somebody else did, end their stream, and tou
       assert.match(await endOf(own, bytes), wanted, what);
     }
     assert.deepEqual(digestPages(own.region, 0, PAGES), before);
-    assert.equal(own.landedPages(), 0);
+    assert.equal(own.writtenPages(), 0);
     assertEqualMemory(await move(own.pair, MIB));
   } finally {
     own.close();
@@ -169,7 +169,7 @@ test('frames that nobody sealed, or somebody else did, end their stream, and tou
 
 function cutShort(): Buffer {
   const bytes = sealedFrame(
-    new FrameSealer(Buffer.alloc(32), 16),
+    new FrameEncryptor(Buffer.alloc(32), 16),
     { type: RESET },
     Buffer.alloc(0),
   );
@@ -181,7 +181,7 @@ function cutShort(): Buffer {
 test('a link without keys takes no sealed frame', async () => {
   const pair = await pairUp({ streams: 0 });
   try {
-    const sealer = new FrameSealer(Buffer.alloc(32), 16);
+    const sealer = new FrameEncryptor(Buffer.alloc(32), 16);
     const peer = new RawPeer(pair.port);
     await peer.join();
     peer.drain();
@@ -220,14 +220,14 @@ test('a chunk that comes again is a duplicate while its transfer lives, and neve
     peer.send(chunk);
     peer.send(chunk);
     await until(() => pair.target.counters().chunksDuplicate === 1);
-    assert.equal(own.landedPages(), 2);
+    assert.equal(own.writtenPages(), 2);
     peer.close();
     await until(() => pair.lost.length === 1);
     // Restart the transfer with the same id on clean memory. The replayed chunk must be rejected.
     own.closeTransfer();
     const again = pair.target.receivePages({ ...NAME, region }, () => {});
     assert.match(await endOf(own, chunk), /PROTOCOL: .*rejected as a replay/);
-    assert.equal(again.counters().landedPages, 0);
+    assert.equal(again.counters().writtenPages, 0);
     assert.equal(pair.target.counters().framesReplayed, 1);
   } finally {
     own.close();

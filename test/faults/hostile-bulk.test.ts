@@ -57,7 +57,7 @@ async function assertOthersUnaffected(): Promise<void> {
 
 function assertUntouched(): void {
   assert.deepEqual(digestPages(region, 0, PAGES), untouched);
-  assert.equal(receiver.counters().landedPages, 0);
+  assert.equal(receiver.counters().writtenPages, 0);
 }
 
 const good = { ...NAME, seq: 1 };
@@ -250,13 +250,13 @@ test('a replayed chunk is counted and lands once, whatever it says the second ti
     await peer.join();
     peer.drain();
     peer.send(pageChunk(good, [run], 0x11));
-    await until(() => landing.counters().landedPages === 2);
+    await until(() => landing.counters().writtenPages === 2);
     const once = digestPages(target, 0, PAGES);
     peer.send(pageChunk(good, [run], 0x11));
     peer.send(pageChunk(good, [{ firstPage: 7, count: 3 }], 0x22));
     await until(() => own.target.counters().chunksDuplicate === 2);
     assert.deepEqual(digestPages(target, 0, PAGES), once);
-    assert.equal(landing.counters().landedPages, 2);
+    assert.equal(landing.counters().writtenPages, 2);
     peer.close();
   } finally {
     own.close();
@@ -276,7 +276,7 @@ test('a peer that sends more than its credit is refused before we hold it', asyn
     await peer.gone;
     await until(() => own.lost.length > 0);
     assert.match(`${own.lost[0]?.code}: ${own.lost[0]?.message}`, /PROTOCOL: .*credit/);
-    assert.ok(own.target.counters().chunksLanded <= 7, 'more landed than the window');
+    assert.ok(own.target.counters().chunksWritten <= 7, 'more landed than the window');
   } finally {
     own.close();
   }

@@ -43,8 +43,8 @@ async function openReceiver(t: TestContext) {
   await peer.join();
   peer.drain();
   const handled = (): number => {
-    const { landedPages, stalePages, refusedPages } = receiver.counters();
-    return landedPages + stalePages + refusedPages;
+    const { writtenPages, stalePages, refusedPages } = receiver.counters();
+    return writtenPages + stalePages + refusedPages;
   };
   const send = async (seq: number, page: number, kind: number, record: Buffer) => {
     const before = handled();
@@ -85,11 +85,11 @@ test('a transfer has landed only without a gap, and once a refused page has come
   const { receiver, send } = await openReceiver(t);
   await send(2, 0, KIND.known, UNKNOWN_CONTENT);
   await send(1, 0, KIND.whole, FIRST);
-  assert.equal(receiver.hasLanded?.(2), false);
+  assert.equal(receiver.isWritten?.(2), false);
   await send(4, 0, KIND.whole, SECOND);
-  assert.deepEqual([receiver.hasLanded?.(2), receiver.hasLanded?.(4)], [true, false]);
+  assert.deepEqual([receiver.isWritten?.(2), receiver.isWritten?.(4)], [true, false]);
   await send(3, 1, KIND.whole, FIRST);
-  assert.equal(receiver.hasLanded?.(4), true);
+  assert.equal(receiver.isWritten?.(4), true);
 });
 
 test('a list of refused pages that overtakes an earlier one counts without being repeated', async (t) => {

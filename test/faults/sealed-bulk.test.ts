@@ -159,7 +159,7 @@ test('a chunk that lost its stream goes out again as the identical bytes, and no
     // The proxy does not record the bytes that it dropped, so most resent chunks appear only once.
     const { chunksReinjected } = pair.source.counters();
     assert.ok(chunksReinjected > 0 && chunksReinjected >= again, 'nothing was sent again');
-    assert.equal(pair.source.counters().chunksResealed, 0);
+    assert.equal(pair.source.counters().chunksReencrypted, 0);
     assert.deepEqual(
       pair.lost.filter(({ code }) => code !== 'ERR_DWCP_PEER_UNREACHABLE'),
       [],
@@ -191,8 +191,8 @@ test('new keys in the middle of a transfer: what was not acknowledged is encrypt
     assert.ok(!pair.source.setKeys(null), 'an open transfer does not turn plain');
     await dialJoined(pair.dialling, pair.source, pair.port);
     assertEqualMemory(await moving);
-    const { chunksReinjected, chunksResealed } = pair.source.counters();
-    assert.ok(chunksResealed > 0 && chunksResealed === chunksReinjected, `${chunksResealed}`);
+    const { chunksReinjected, chunksReencrypted } = pair.source.counters();
+    assert.ok(chunksReencrypted > 0 && chunksReencrypted === chunksReinjected, `${chunksReencrypted}`);
     const { framesForged, framesReplayed } = pair.target.counters();
     assert.deepEqual([framesForged, framesReplayed], [0, 0]);
   } finally {

@@ -1,5 +1,5 @@
 /** Builds encrypted frames by hand, and parses them from recorded traffic. */
-import type { FrameSealer } from '../../src/native.ts';
+import type { FrameEncryptor } from '../../src/native.ts';
 import { FRAME_TYPE, type FrameFields, HEADER_BYTES, headerCheck } from './frames.ts';
 
 export const SEAL_BYTES = 28;
@@ -8,7 +8,7 @@ const NONCE_BYTES = 12;
 const MAGIC = 0x42435744;
 
 /** Encrypts a frame as a peer with these keys would. The sealed bit is added to `flags`. */
-export function sealedFrame(sealer: FrameSealer, fields: FrameFields, body: Uint8Array): Buffer {
+export function sealedFrame(sealer: FrameEncryptor, fields: FrameFields, body: Uint8Array): Buffer {
   const header = Buffer.alloc(HEADER_BYTES);
   header.writeUInt32LE(MAGIC, 0);
   header.writeUInt8(1, 4);
@@ -29,7 +29,7 @@ export function sealedFrame(sealer: FrameSealer, fields: FrameFields, body: Uint
   }
   header.writeUInt16LE(headerCheck(header), 6);
   const isChunk = fields.type === FRAME_TYPE.chunkPages || fields.type === FRAME_TYPE.chunkBytes;
-  const sealed = isChunk ? sealer.sealChunk(header, body) : sealer.sealSmall(header, body);
+  const sealed = isChunk ? sealer.encryptChunk(header, body) : sealer.encryptSmall(header, body);
   return Buffer.concat([header, sealed.nonce, sealed.body, sealed.tag]);
 }
 

@@ -7,7 +7,7 @@ import { PageBatches, RefusalLog } from '../../src/native.ts';
 function sent(isZeroCopy = false): PageBatches {
   const batches = new PageBatches(8);
   batches.add([1, 2], 0);
-  if (isZeroCopy) batches.directBegins();
+  if (isZeroCopy) batches.beginZeroCopy();
   assert.deepEqual(batches.take(4), [1, 2]);
   batches.built(2, 1);
   return batches;
@@ -17,12 +17,12 @@ test('a batch lands only after its refused pages went again, as copies', () => {
   const batches = sent();
   batches.released(2, 2);
   batches.told(1);
-  assert.equal(batches.takeLanded(1), 0, 'the acknowledgement overtook the refusal');
+  assert.equal(batches.takeWrittenChunks(1), 0, 'the acknowledgement overtook the refusal');
   assert.deepEqual([batches.refused(1, [2]), batches.refused(1, [2])], [[2], []]);
-  assert.ok(!batches.mayWriteDirectly());
+  assert.ok(!batches.mayWriteZeroCopy());
   assert.deepEqual([batches.take(4), batches.isResend()], [[2], true]);
   batches.built(0, 2);
-  assert.deepEqual([batches.takeLanded(1), batches.takeLanded(2)], [0, 1]);
+  assert.deepEqual([batches.takeWrittenChunks(1), batches.takeWrittenChunks(2)], [0, 1]);
 });
 
 test('a peer that refuses a page outside the region, or more than was named, is refused', () => {
@@ -36,11 +36,11 @@ test('a later batch waits for the card, and no card writes beside an earlier bat
   batches.add([2], 1);
   assert.ok(!batches.hasWork());
   assert.throws(() => batches.take(1), /only when pages are queued/);
-  batches.directEnded();
+  batches.endZeroCopy();
   assert.ok(batches.hasWork());
-  assert.throws(() => batches.directBegins(), /not in flight in another chunk/);
-  assert.equal(batches.takeLanded(1), 1);
-  assert.ok(batches.mayWriteDirectly());
+  assert.throws(() => batches.beginZeroCopy(), /not in flight in another chunk/);
+  assert.equal(batches.takeWrittenChunks(1), 1);
+  assert.ok(batches.mayWriteZeroCopy());
 });
 
 test('a batch starts beside an unfinished one only if it lies beyond its pages', () => {
@@ -49,16 +49,16 @@ test('a batch starts beside an unfinished one only if it lies beyond its pages',
   assert.deepEqual([batches.take(4), batches.take(4)], [[1, 70_000], [70_001]]);
   assert.ok(!batches.hasWork());
   batches.built(0, 2);
-  assert.equal(batches.takeLanded(2), 0, 'the first batch is not in a chunk yet');
+  assert.equal(batches.takeWrittenChunks(2), 0, 'the first batch is not in a chunk yet');
   batches.built(0, 2);
-  assert.deepEqual([batches.takeLanded(2), batches.take(4)], [3, [70_001]]);
+  assert.deepEqual([batches.takeWrittenChunks(2), batches.take(4)], [3, [70_001]]);
 });
 
 test('a batch that starts beside another is not written by the card', () => {
   const batches = new PageBatches(8);
   for (const page of [1, 2]) batches.add([page], 0);
   batches.take(1);
-  assert.deepEqual([batches.hasWork(), batches.mayWriteDirectly()], [true, false]);
+  assert.deepEqual([batches.hasWork(), batches.mayWriteZeroCopy()], [true, false]);
 });
 
 test('refusals are repeated, and an answer that crosses the repetition counts', () => {

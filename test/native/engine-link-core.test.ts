@@ -28,7 +28,7 @@ function land(receiver: LinkReceiveCore, seq: number, pages: readonly number[]):
   if (offer === 'duplicate') return [];
   assert.equal(offer, 'new');
   const written = pages.filter((page) => receiver.admitPage(page, seq));
-  receiver.landed(seq);
+  receiver.markWritten(seq);
   return written;
 }
 
@@ -252,8 +252,8 @@ test('a caller that breaks a contract fails an assertion', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
   assert.throws(() => receiver.admitPage(0, 1), /only a claimed chunk writes/);
   assert.throws(() => land(receiver, 1, [PAGES]), /a page lies in its region/);
-  receiver.landed(1);
-  assert.throws(() => receiver.landed(1), /written only once/);
+  receiver.markWritten(1);
+  assert.throws(() => receiver.markWritten(1), /written only once/);
   const sender = credited();
   assert.throws(() => sender.built(1, 1), /built once/);
   assert.throws(() => sender.built(sender.reserve(1, 0), 2), /fits its reservation/);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { createCipheriv, createDecipheriv, createHmac, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { FrameOpener, FrameSealer, type SealedFrame } from '../../src/native.ts';
+import { FrameOpener, FrameEncryptor, type SealedFrame } from '../../src/native.ts';
 
 const SECRET: Buffer = Buffer.alloc(32, 5);
 const WINDOW = 65_536;
@@ -43,11 +43,11 @@ function opened(opener: FrameOpener, header: Uint8Array, sealed: SealedFrame): B
 test("what is sealed opens with Node's own AES-GCM, and the other way round, for both key sizes", () => {
   for (const keyBytes of [16, 32] as const) {
     const algorithm = keyBytes === 16 ? 'aes-128-gcm' : 'aes-256-gcm';
-    const sealer = new FrameSealer(SECRET, keyBytes, 1000);
+    const sealer = new FrameEncryptor(SECRET, keyBytes, 1000);
     const opener = new FrameOpener(SECRET, keyBytes);
     for (let index = 0; index < 40; index += 1) {
       const [header, body] = [randomBytes(48), randomBytes(index * 7)];
-      const sealed = sealer.sealChunk(header, body);
+      const sealed = sealer.encryptChunk(header, body);
       const { generation, lane, counter } = nonceOf(sealed.nonce);
       const key = keyOf(generation, keyBytes);
       const decipher = createDecipheriv(algorithm, key, sealed.nonce).setAAD(header);
@@ -62,7 +62,7 @@ test("what is sealed opens with Node's own AES-GCM, and the other way round, for
       assert.deepEqual(opened(opener, header, foreign), body);
     }
     assert.ok(
-      nonceOf(sealer.sealChunk(SECRET, SECRET).nonce).generation > 3,
+      nonceOf(sealer.encryptChunk(SECRET, SECRET).nonce).generation > 3,
       'the key never moved',
     );
   }
@@ -76,13 +76,13 @@ test('no key ever sees a nonce twice, whatever is sealed and however soon keys w
   });
   fc.assert(
     fc.property(limits, fc.array(step, { minLength: 1, maxLength: 200 }), (limit, steps) => {
-      const sealer = new FrameSealer(SECRET, 16, limit.bytes, limit.frames);
+      const sealer = new FrameEncryptor(SECRET, 16, limit.bytes, limit.frames);
       const seen = new Set<string>();
       const framesPerLane = new Map<string, number>();
       const bytesPerKey = new Map<number, number>();
       for (const { small, bytes } of steps) {
         const [header, body] = [Buffer.alloc(48), Buffer.alloc(bytes)];
-        const sealed = small ? sealer.sealSmall(header, body) : sealer.sealChunk(header, body);
+        const sealed = small ? sealer.encryptSmall(header, body) : sealer.encryptChunk(header, body);
         const { generation, lane } = nonceOf(sealed.nonce);
         const name = Buffer.from(sealed.nonce).toString('hex');
         assert.ok(!seen.has(name), `${name} was drawn twice`);
@@ -100,10 +100,10 @@ test('no key ever sees a nonce twice, whatever is sealed and however soon keys w
 });
 
 test('a bit that flips anywhere in header, nonce, body or tag is found, and nothing is opened', () => {
-  const sealer = new FrameSealer(SECRET, 16);
+  const sealer = new FrameEncryptor(SECRET, 16);
   const opener = new FrameOpener(SECRET, 16);
   const [header, body] = [randomBytes(48), randomBytes(40)];
-  const { nonce: drawn, body: text, tag } = sealer.sealChunk(header, body);
+  const { nonce: drawn, body: text, tag } = sealer.encryptChunk(header, body);
   const parts = [header, drawn, text, tag].map((part) => Buffer.from(part));
   const opens = (): boolean => {
     const [h, n, b, t] = parts as [Buffer, Buffer, Buffer, Buffer];
@@ -121,7 +121,7 @@ test('a bit that flips anywhere in header, nonce, body or tag is found, and noth
 
 test('keys of the other direction, of another session or of another size open nothing', () => {
   const header = randomBytes(48);
-  const sealed = new FrameSealer(SECRET, 16).sealChunk(header, randomBytes(100));
+  const sealed = new FrameEncryptor(SECRET, 16).encryptChunk(header, randomBytes(100));
   assert.equal(opened(new FrameOpener(Buffer.alloc(32, 6), 16), header, sealed), null);
   assert.equal(opened(new FrameOpener(SECRET, 32), header, sealed), null);
 });
@@ -159,9 +159,9 @@ test('lanes and keys have windows of their own', () => {
 });
 
 test('only an authentic frame moves the keys on, one at a time, and the key before stays for what is late', () => {
-  const sealer = new FrameSealer(SECRET, 16, 1000);
+  const sealer = new FrameEncryptor(SECRET, 16, 1000);
   const header = randomBytes(48);
-  const sealed = Array.from({ length: 5 }, () => sealer.sealChunk(header, randomBytes(900)));
+  const sealed = Array.from({ length: 5 }, () => sealer.encryptChunk(header, randomBytes(900)));
   assert.deepEqual(
     sealed.map((each) => nonceOf(each.nonce).generation),
     [0, 1, 2, 3, 4],
@@ -185,29 +185,29 @@ test('only an authentic frame moves the keys on, one at a time, and the key befo
 });
 
 test('what was sealed can be taken back and encrypted again once its number is old or its key was replaced', () => {
-  const sealer = new FrameSealer(SECRET, 16, 200_000_000);
+  const sealer = new FrameEncryptor(SECRET, 16, 200_000_000);
   const [header, body] = [randomBytes(48), randomBytes(5000)];
-  const sealed = sealer.sealChunk(header, body);
+  const sealed = sealer.encryptChunk(header, body);
   assert.ok(!sealer.isStale(sealed.nonce));
   const plain = sealer.unseal(header, sealed.nonce, sealed.body, sealed.tag);
   assert.deepEqual(plain, body);
   assert.equal(sealer.unseal(randomBytes(48), sealed.nonce, sealed.body, sealed.tag), null);
-  for (let frames = 0; frames < WINDOW / 2 - 1; frames += 1) sealer.sealChunk(header, header);
+  for (let frames = 0; frames < WINDOW / 2 - 1; frames += 1) sealer.encryptChunk(header, header);
   assert.ok(!sealer.isStale(sealed.nonce));
-  sealer.sealChunk(header, header);
+  sealer.encryptChunk(header, header);
   assert.ok(sealer.isStale(sealed.nonce));
 
-  const worn = new FrameSealer(SECRET, 16, 100);
-  const old = worn.sealChunk(header, body);
+  const worn = new FrameEncryptor(SECRET, 16, 100);
+  const old = worn.encryptChunk(header, body);
   assert.ok(!worn.isStale(old.nonce));
-  worn.sealChunk(header, body);
+  worn.encryptChunk(header, body);
   assert.ok(worn.isStale(old.nonce));
   assert.deepEqual(worn.unseal(header, old.nonce, old.body, old.tag), body);
 });
 
 test('a flood of small frames does not make a chunk look old', () => {
-  const sealer = new FrameSealer(SECRET, 16);
-  const chunk = sealer.sealChunk(SECRET, SECRET);
-  for (let frames = 0; frames < WINDOW; frames += 1) sealer.sealSmall(SECRET, Buffer.alloc(0));
+  const sealer = new FrameEncryptor(SECRET, 16);
+  const chunk = sealer.encryptChunk(SECRET, SECRET);
+  for (let frames = 0; frames < WINDOW; frames += 1) sealer.encryptSmall(SECRET, Buffer.alloc(0));
   assert.ok(!sealer.isStale(chunk.nonce));
 });

@@ -234,12 +234,12 @@ test('a chunk that goes another way at once when its own end failed is caught, b
 });
 
 test('a round that does not wait for the card of the round before is caught', () => {
-  muted(PageBatches.prototype, 'directEnded', () => {
+  muted(PageBatches.prototype, 'endZeroCopy', () => {
     assertCaught(
       'rdma-paths',
       /came after chunk/,
       PageBatches.prototype,
-      'directBegins',
+      'beginZeroCopy',
       () => () => {},
     );
   });

@@ -239,7 +239,7 @@ export async function move(
       }
       const { counters } = event;
       const [landed, landedSince] = [pageSet(count), pageSet(count)];
-      for (const into of [landed, landedSince]) receiver.takeLanded(into);
+      for (const into of [landed, landedSince]) receiver.takeWrittenChunks(into);
       const moved = {
         tookMs: nowMs() - begunMs,
         counters,

@@ -14,7 +14,7 @@ for (const keys of [null, someKeys()]) {
     await until(() => probe.progress().deliveredBytes >= 4 * MIB, 'the filler is delivered');
     await until(() => pair.target.counters().wireBytesReceived >= 4 * MIB, 'the filler is read');
     assert.ok(probe.progress().rates.length > 0);
-    assert.equal(pair.target.counters().chunksLanded, 0);
+    assert.equal(pair.target.counters().chunksWritten, 0);
     assert.ok(pair.source.counters().wireBytesSent < 4.1 * MIB, 'only the filler was sent');
     probe.close();
     assert.equal(pair.source.probe?.(MIB), null, 'a probe would stall the pages');

@@ -46,9 +46,9 @@ test('chunks change their size while they move, and every page arrives once', as
       assert.ok(count > 10, `${count} changes`);
       assertEqualMemory(moved);
       const { chunksSent, chunksReinjected } = pair.source.counters();
-      const { chunksLanded, chunksDuplicate } = pair.target.counters();
+      const { chunksWritten, chunksDuplicate } = pair.target.counters();
       assert.deepEqual([chunksReinjected, chunksDuplicate], [0, 0]);
-      assert.equal(chunksLanded, chunksSent);
+      assert.equal(chunksWritten, chunksSent);
     } finally {
       clearInterval(timer);
     }

@@ -48,7 +48,7 @@ Napi::Value Ack(ReceiveCore& core, Arguments args) {
   Napi::Object out = Napi::Object::New(args.info.Env());
   out.Set("cumulative", ack.cumulative);
   out.Set("creditBytes", ack.credit_bytes);
-  out.Set("landed", ToValue(out.Env(), written_seqs));
+  out.Set("written", ToValue(out.Env(), written_seqs));
   return out;
 }
 
@@ -129,7 +129,7 @@ void ExportLinkReceiveCore(Napi::Object exports) {
       W::Method("mayAdmit", [](auto& c, Arguments a) { return c.MayAdmit(a[0], a[1]); }),
       W::Method("admitPage", [](auto& c, Arguments a) { return c.AdmitPage(a[0], a[1]); }),
       W::Method("admitBlock", [](auto& c, Arguments a) { return c.AdmitBlock(a[0], a[1]); }),
-      W::Method("landed", [](auto& c, Arguments a) { c.MarkWritten(a[0]); }),
+      W::Method("markWritten", [](auto& c, Arguments a) { c.MarkWritten(a[0]); }),
       W::Method("holds", [](auto& c, Arguments a) { return c.Holds(a[0]); }),
       W::Method("ack", Ack),
   };
@@ -146,16 +146,17 @@ void ExportPageBatches(Napi::Object exports) {
                 [](auto& c, Arguments) { return !c.slices.empty() && c.slices.back().is_resend; }),
       W::Method("built", BuiltShare),
       W::Method("released", [](auto& c, Arguments a) { c.Released(a[0], a[1]); }),
-      W::Method("takeLanded", [](auto& c, Arguments a) { return c.TakeCompletedBatches(a[0]); }),
+      W::Method("takeWrittenChunks",
+                [](auto& c, Arguments a) { return c.TakeCompletedBatches(a[0]); }),
       W::Method("pendingPages", [](auto& c, Arguments) { return c.pending_pages(); }),
       W::Method("mayName", [](auto& c, Arguments) { return c.MaySendRefusable(); }),
       W::Method("told",
                 [](auto& c, Arguments a) { c.SetReportedRefusals(static_cast<uint16_t>(a[0])); }),
       W::Method("refused", Refused),
-      W::Method("refusalsHeard", [](auto& c, Arguments) { return c.refusals_received(); }),
-      W::Method("mayWriteDirectly", [](auto& c, Arguments) { return c.MayUseZeroCopy(); }),
-      W::Method("directBegins", [](auto& c, Arguments) { c.BeginZeroCopy(); }),
-      W::Method("directEnded", [](auto& c, Arguments) { c.EndZeroCopy(); }),
+      W::Method("refusalsReceived", [](auto& c, Arguments) { return c.refusals_received(); }),
+      W::Method("mayWriteZeroCopy", [](auto& c, Arguments) { return c.MayUseZeroCopy(); }),
+      W::Method("beginZeroCopy", [](auto& c, Arguments) { c.BeginZeroCopy(); }),
+      W::Method("endZeroCopy", [](auto& c, Arguments) { c.EndZeroCopy(); }),
   };
   W::Export(exports, "PageBatches", methods);
 }
@@ -165,9 +166,9 @@ void ExportRefusalLog(Napi::Object exports) {
   const std::vector methods{
       W::Method("add", [](auto& c, Arguments a) { c.Add(static_cast<uint32_t>(a[0])); }),
       W::Method("total", [](auto& c, Arguments) { return c.total(); }),
-      W::Method("unheard", [](auto& c, Arguments) { return c.has_unconfirmed(); }),
+      W::Method("hasUnconfirmed", [](auto& c, Arguments) { return c.has_unconfirmed(); }),
       W::Method("tell", TakeUnsent),
-      W::Method("heard", [](auto& c, Arguments a) { return c.Confirm(a[0]); }),
+      W::Method("confirm", [](auto& c, Arguments a) { return c.Confirm(a[0]); }),
       W::Method("tick", [](auto& c, Arguments) { c.Tick(); }),
   };
   W::Export(exports, "RefusalLog", methods);
@@ -220,7 +221,7 @@ void RegisterCore(Napi::Object exports) {
   ExportPacingBucket(exports);
   ExportRule(exports, "mayBase", [](Arguments a) { return MayUseAsBase(a[0], a[1]); });
   ExportRule(exports, "isReplay", [](Arguments a) { return IsReplay(a.Bool(0), a.Bool(1)); });
-  ExportRule(exports, "isStaleSeal",
+  ExportRule(exports, "isStaleCiphertext",
              [](Arguments a) { return NeedsReencryption(a[0], a[1], a[2]); });
 }
 

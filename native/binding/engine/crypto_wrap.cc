@@ -31,13 +31,13 @@ uint64_t LimitOf(const Napi::CallbackInfo& info, size_t index, uint64_t otherwis
 class FrameEncryptorWrap : public Napi::ObjectWrap<FrameEncryptorWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
-    return DefineClass(env, "FrameSealer",
-                       {InstanceMethod<&FrameEncryptorWrap::EncryptChunk>("sealChunk"),
-                        InstanceMethod<&FrameEncryptorWrap::EncryptSmall>("sealSmall"),
-                        InstanceMethod<&FrameEncryptorWrap::Decrypt>("unseal"),
+    return DefineClass(env, "FrameEncryptor",
+                       {InstanceMethod<&FrameEncryptorWrap::EncryptChunk>("encryptChunk"),
+                        InstanceMethod<&FrameEncryptorWrap::EncryptSmall>("encryptSmall"),
+                        InstanceMethod<&FrameEncryptorWrap::Decrypt>("decrypt"),
                         InstanceMethod<&FrameEncryptorWrap::IsStale>("isStale")});
   }
-  // The JavaScript constructor: new FrameSealer(secret, keyBytes, bytesPerKey?,
+  // The JavaScript constructor: new FrameEncryptor(secret, keyBytes, bytesPerKey?,
   // framesPerLaneAndKey?). The optional limits say when the encryption key is rotated.
   explicit FrameEncryptorWrap(const Napi::CallbackInfo& info)
       : ObjectWrap(info),
@@ -112,7 +112,7 @@ class AesGcmWrap : public Napi::ObjectWrap<AesGcmWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "AesGcm",
-                       {InstanceMethod<&AesGcmWrap::Encrypt>("seal"),
+                       {InstanceMethod<&AesGcmWrap::Encrypt>("encrypt"),
                         InstanceMethod<&AesGcmWrap::Decrypt>("open")});
   }
   // new AesGcm(library, key, forSealing)
@@ -177,7 +177,7 @@ Napi::Value AesGcmLibraries(const Napi::CallbackInfo& info) {
 void RegisterCrypto(Napi::Env env, Napi::Object exports) {
   exports.Set("AesGcm", AesGcmWrap::Define(env));
   exports.Set("aesGcmLibraries", Napi::Function::New(env, AesGcmLibraries));
-  exports.Set("FrameSealer", FrameEncryptorWrap::Define(env));
+  exports.Set("FrameEncryptor", FrameEncryptorWrap::Define(env));
   exports.Set("FrameOpener", FrameDecryptorWrap::Define(env));
 }
 

@@ -127,9 +127,9 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::SendBatch>("sendBatch"),
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),
-                      InstanceMethod<&EngineWrap::HasWrittenUpTo>("hasLanded"),
+                      InstanceMethod<&EngineWrap::HasWrittenUpTo>("isWritten"),
                       InstanceMethod<&EngineWrap::DigestTable>("digestTable"),
-                      InstanceMethod<&EngineWrap::TakeReceivedPages>("takeLanded"),
+                      InstanceMethod<&EngineWrap::TakeReceivedPages>("takeWrittenChunks"),
                       InstanceMethod<&EngineWrap::CloseTransfer>("closeTransfer"),
                       InstanceMethod<&EngineWrap::LockHeldMs>("lockHeldMs"),
                       InstanceMethod<&EngineWrap::Close>("close")});
@@ -377,13 +377,13 @@ Napi::Value EngineWrap::LinkCounters(const Napi::CallbackInfo& info) {
   Set(out, "wireBytesReceived", counters.wire_bytes_received);
   Set(out, "chunksSent", counters.chunks_sent);
   Set(out, "chunksReinjected", counters.chunks_reinjected);
-  Set(out, "chunksLanded", counters.chunks_written);
+  Set(out, "chunksWritten", counters.chunks_written);
   Set(out, "chunksDuplicate", counters.chunks_duplicate);
   Set(out, "chunksCorrupt", counters.chunks_corrupt);
   Set(out, "keyBits", link->keys() == nullptr ? 0 : link->keys()->key_bytes * 8);
   Set(out, "framesForged", counters.frames_forged);
   Set(out, "framesReplayed", counters.frames_replayed);
-  Set(out, "chunksResealed", counters.chunks_reencrypted);
+  Set(out, "chunksReencrypted", counters.chunks_reencrypted);
   Set(out, "stagingBytes", link->pool().bytes());
   const RdmaCounters rdma = link->rdma_counters();
   Napi::Object counts = Napi::Object::New(info.Env());
@@ -547,16 +547,16 @@ Napi::Value EngineWrap::ReceiveCounters(const Napi::CallbackInfo& info) {
   if (receiver == nullptr) return info.Env().Null();
   const struct ReceiveCounters counters = receiver->counters();
   Napi::Object out = Napi::Object::New(info.Env());
-  Set(out, "landedPages", counters.written_pages);
+  Set(out, "writtenPages", counters.written_pages);
   Set(out, "stalePages", counters.stale_pages);
-  Set(out, "landedBytes", counters.written_bytes);
+  Set(out, "writtenBytes", counters.written_bytes);
   Set(out, "refusedPages", counters.refused_pages);
   Set(out, "localBytes", counters.local_bytes);
   Set(out, "wireBytes", counters.wire_bytes);
   return out;
 }
 
-// hasLanded(transfer, sequence): whether all pages of the chunks up to `sequence` are written to
+// isWritten(transfer, sequence): whether all pages of the chunks up to `sequence` are written to
 // the destination. Null if the transfer is closed.
 Napi::Value EngineWrap::HasWrittenUpTo(const Napi::CallbackInfo& info) {
   Engine::ReadGuard read_guard(engine_.get());
@@ -572,8 +572,8 @@ Napi::Value EngineWrap::DigestTable(const Napi::CallbackInfo& info) {
   return WrapDigestTable(info.Env(), receiver->digests().Share(info[1].ToBoolean()));
 }
 
-// takeLanded(transfer, into): adds the pages received since the last call to the PageSet `into`.
-// Returns false if the transfer is closed.
+// takeWrittenChunks(transfer, into): adds the pages received since the last call to the PageSet
+// `into`. Returns false if the transfer is closed.
 Napi::Value EngineWrap::TakeReceivedPages(const Napi::CallbackInfo& info) {
   PageSet& pages = PageSetWrap::From(info[1]).set();
   Engine::Guard guard(engine_.get());

@@ -213,7 +213,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
       if (chunk.isEnd) this.#local.end();
       this.#held.delete(seq);
       this.#written = 0;
-      this.#core.landed(seq);
+      this.#core.markWritten(seq);
       this.#nextSeq += 1;
       changed = true;
     }

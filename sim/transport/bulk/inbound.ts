@@ -117,7 +117,7 @@ export class Inbound {
 
   #landed(): void {
     const { nowUs } = this.#host.world;
-    this.#state.counts.chunksLanded += 1;
+    this.#state.counts.chunksWritten += 1;
     if (this.#landedUs !== null) this.stallUs = Math.max(this.stallUs, nowUs - this.#landedUs);
     this.#landedUs = nowUs;
   }

@@ -28,12 +28,12 @@ class LinkCounts {
   wireBytesReceived = 0;
   chunksSent = 0;
   chunksReinjected = 0;
-  chunksLanded = 0;
+  chunksWritten = 0;
   chunksDuplicate = 0;
   chunksCorrupt = 0;
   framesForged = 0;
   framesReplayed = 0;
-  chunksResealed = 0;
+  chunksReencrypted = 0;
 }
 
 export class LinkState {

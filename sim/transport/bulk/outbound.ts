@@ -104,10 +104,10 @@ export class Outbound {
     const tag = tagOfFrame(frame);
     const isSame = staged.seal !== null && staged.sealer === sealer && !sealer.isStale(staged.seal);
     if (!isSame) {
-      if (staged.seal !== null) this.#state.counts.chunksResealed += 1;
+      if (staged.seal !== null) this.#state.counts.chunksReencrypted += 1;
       world.sometimes('a chunk was encrypted again', staged.seal !== null);
       const { generation } = sealer;
-      staged.seal = sealer.sealChunk(seq, frame.length, tag);
+      staged.seal = sealer.encryptChunk(seq, frame.length, tag);
       staged.sealer = sealer;
       world.sometimes('a key followed another', sealer.generation !== generation);
     }

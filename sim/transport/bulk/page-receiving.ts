@@ -36,9 +36,9 @@ export class PageReceiving implements Receiving, PageReceiver {
   readonly refusals: RefusalLog = new RefusalLog();
   #listener: ((event: ReceiveEvent) => void) | null;
   #isClosed = false;
-  #landedPages = 0;
+  #writtenPages = 0;
   #stalePages = 0;
-  #landedBytes = 0;
+  #writtenBytes = 0;
 
   constructor(
     host: TransferHost,
@@ -71,8 +71,8 @@ export class PageReceiving implements Receiving, PageReceiver {
       if (this.#core.mayAdmit(page, seq)) this.#takePage(seq, page, chunk.record(index));
       else this.#stalePages += 1;
     }
-    this.#core.landed(seq);
-    this.#landedBytes += pages.length * PAGE_BYTES;
+    this.#core.markWritten(seq);
+    this.#writtenBytes += pages.length * PAGE_BYTES;
     return 'landed';
   }
 
@@ -89,7 +89,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     };
   }
 
-  takeLanded(into: PageSet): void {
+  takeWrittenChunks(into: PageSet): void {
     if (this.#isClosed) throw new DwcpError('ERR_DWCP_CLOSED', 'the transfer was closed');
     into.include(this.#news);
     this.#news.clear();
@@ -102,9 +102,9 @@ export class PageReceiving implements Receiving, PageReceiver {
 
   counters(): PageReceiveCounters {
     return {
-      landedPages: this.#landedPages,
+      writtenPages: this.#writtenPages,
       stalePages: this.#stalePages,
-      landedBytes: this.#landedBytes,
+      writtenBytes: this.#writtenBytes,
       refusedPages: this.refusals.total(),
     };
   }
@@ -152,7 +152,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     const landing = this.#landingOf(page, record);
     if (landing !== null) {
       this.#core.admitPage(page, seq);
-      this.#landedPages += 1;
+      this.#writtenPages += 1;
       return this.land(seq, page, landing);
     }
     this.refusals.add(page);

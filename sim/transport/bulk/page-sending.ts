@@ -84,7 +84,7 @@ export class PageSending extends Sending implements PageSender {
     if (news === null) return null;
     for (const page of news) this.#baselines?.forget(page);
     this.host.kick();
-    return this.#batches.refusalsHeard();
+    return this.#batches.refusalsReceived();
   }
 
   protected told(refusals: number): void {
@@ -118,7 +118,7 @@ export class PageSending extends Sending implements PageSender {
   }
 
   protected advanced(): void {
-    for (let landed = this.#batches.takeLanded(this.core.cumulative()); landed > 0; landed -= 1) {
+    for (let landed = this.#batches.takeWrittenChunks(this.core.cumulative()); landed > 0; landed -= 1) {
       this.#openBatches.shift();
       const stillQueued = new Set(this.#openBatches.flat());
       for (const observer of this.host.observers) observer.batchAcked(this.name, stillQueued);

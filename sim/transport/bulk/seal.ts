@@ -3,7 +3,7 @@
  * the nonce. A frame authenticates only under the same key, and only if undamaged. See
  * `native/crypto/`.
  */
-import { isStaleSeal, SeenNonces } from '../../../src/native.ts';
+import { isStaleCiphertext, SeenNonces } from '../../../src/native.ts';
 import type { BulkKeys } from '../../../src/ports/transport.ts';
 
 export interface Seal {
@@ -61,12 +61,12 @@ export class SimSealer {
     this.#observer = observer;
   }
 
-  sealChunk(seq: number, bytes: number, tag: number): Seal {
+  encryptChunk(seq: number, bytes: number, tag: number): Seal {
     this.#turn = (this.#turn + 1) % CHUNK_LANES;
     return this.#seal(this.#turn, this.drawn(this.#turn, seq), bytes, tag);
   }
 
-  sealSmall(bytes: number): Seal {
+  encryptSmall(bytes: number): Seal {
     return this.#seal(SMALL_LANE, this.drawn(SMALL_LANE, 0), bytes, null);
   }
 
@@ -79,7 +79,7 @@ export class SimSealer {
 
   isStale({ generation, lane, counter }: Seal): boolean {
     const behind = (this.#counters[lane] as number) - counter;
-    return isStaleSeal(this.#generation - generation, behind, REPLAY_WINDOW);
+    return isStaleCiphertext(this.#generation - generation, behind, REPLAY_WINDOW);
   }
 
   get generation(): number {

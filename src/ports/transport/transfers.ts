@@ -101,12 +101,12 @@ export interface PageReceiver {
    * Adds to `into` the pages that were written to the region since the last call. A page that is
    * still being written appears in a later call.
    */
-  takeLanded(into: PageSet): void;
+  takeWrittenChunks(into: PageSet): void;
   /**
    * Whether every chunk up to `sequence` has been written to the region, including pages that this
    * side could not decode and asked for again. Simulated links omit this method.
    */
-  hasLanded?(sequence: number): boolean;
+  isWritten?(sequence: number): boolean;
   /**
    * Ends the peer's RDMA write access to the region. Call it before running the guest or tracking
    * its writes. Returns false if a device refused to deregister the memory.
@@ -117,9 +117,9 @@ export interface PageReceiver {
 }
 
 export interface PageReceiveCounters {
-  readonly landedPages: number;
+  readonly writtenPages: number;
   readonly stalePages: number;
-  readonly landedBytes: number;
+  readonly writtenBytes: number;
   /**
    * Pages whose delta base or referenced content was missing on this host. Each was sent again in
    * full.

@@ -103,6 +103,6 @@ test('a cleared block that still has its data fails the image', async (context) 
   const zeros = createPageSet(PAGES);
   zeros.add(2 ** 31);
   sender.send(zeros);
-  await until(() => receiver.counters().landedPages === 1);
+  await until(() => receiver.counters().writtenPages === 1);
   await assert.rejects(image.close({ flushes: true }), { errno: 'EIO' });
 });

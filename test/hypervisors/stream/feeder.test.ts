@@ -55,13 +55,13 @@ async function onePage(t: TestContext) {
   const signals = new EventEmitter();
   const receivePages: BulkLink['receivePages'] = (options, listener) => {
     const receiver = pair.target.receivePages(options, listener);
-    const hasLanded = (sequence: number) => {
-      const answer = receiver.hasLanded?.(sequence) ?? false;
+    const isWritten = (sequence: number) => {
+      const answer = receiver.isWritten?.(sequence) ?? false;
       signals.emit(answer ? 'passes' : 'waits');
       return answer;
     };
     signals.emit('opened');
-    return { ...receiver, hasLanded };
+    return { ...receiver, isWritten };
   };
   const { feeder } = openFeeder(t, qemu, 1, { ...NO_BYTES, receivePages });
   const control = dial(t, `${qemu.path}.c`);

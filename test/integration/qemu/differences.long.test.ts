@@ -111,9 +111,9 @@ test('a strict comparison finds a write by another process to the RAM at the des
     await start(hosts, LOUD);
     const damageDestination = async () => {
       const path = ramFileOf(processesOf(hosts.cluster, 1)[0]);
-      const hasLanded = () =>
+      const isWritten = () =>
         readFileSync(path).readBigUInt64LE((FIRST_NOISE_PAGE + 1) * PAGE_BYTES) !== 0n;
-      await until(hasLanded, 'the page lands');
+      await until(isWritten, 'the page lands');
       damage(path, FIRST_NOISE_PAGE);
     };
     await assert.rejects(

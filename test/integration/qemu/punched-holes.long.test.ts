@@ -14,11 +14,11 @@ test('pages punched after, while and before they are sent all arrive as zeros', 
     const [ram] = sharedFiles((await a.guests())[0]?.pid ?? 0);
     const { moving } = await endlessMove(a);
     await a.setMaxBandwidth('b', 400_000);
-    const hasLanded = (): boolean =>
+    const isWritten = (): boolean =>
       sharedFiles(processesOf(cluster, 1)[0] ?? 0).some(
         ({ path }) => readFileSync(path).readBigUInt64LE(16 * 2 ** 20) !== 0n,
       );
-    await until(hasLanded, 'some of the noise has landed');
+    await until(isWritten, 'some of the noise has landed');
     execFileSync('fallocate', ['--punch-hole', '-o', '16M', '-l', '16M', ram?.path ?? '']);
     await a.setMaxBandwidth('b', 0);
     const { memory, comparedPages, differentPages } = await moving;

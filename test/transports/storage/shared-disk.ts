@@ -80,7 +80,7 @@ export async function sendMemory(trial: Trial): Promise<readonly [Sent, ...Sent[
     });
     assert.deepEqual(digestPages(to, 0, PAGES), digestPages(from, 0, PAGES));
     const landed = createPageSet(PAGES);
-    receiver.takeLanded(landed);
+    receiver.takeWrittenChunks(landed);
     assert.equal(landed.size(), PAGES);
     source.setMaxBandwidth(0);
     return { ...(sender.counters() as Sent), refusedPages: receiver.counters().refusedPages };

@@ -197,7 +197,7 @@ export class QemuFeeder implements Feeder {
     // The transfer of pages could not be opened, which was reported.
     if (this.#pages === null) return;
     const { receiver, firstRamPage } = this.#pages;
-    if (!receiver.hasLanded?.(this.#target.lastSequence())) {
+    if (!receiver.isWritten?.(this.#target.lastSequence())) {
       setTimeout(() => this.#whileLinked(() => this.#awaitLastPages()), LAST_PAGES_POLL_MS);
       return;
     }

@@ -91,12 +91,12 @@ export class SurveyReceiver {
 
   /** The bytes of hashes received, excluding framing. */
   get receivedBytes(): number {
-    return this.#receiver.counters().landedBytes;
+    return this.#receiver.counters().writtenBytes;
   }
 
   async whole(): Promise<Omit<DiskSurvey, 'secret'>> {
     while (this.#error === null) {
-      this.#receiver.takeLanded(this.#landed);
+      this.#receiver.takeWrittenChunks(this.#landed);
       if (this.#landed.has(this.#landed.pageCount - 1))
         return { hashes: this.#hashes, filled: this.#landed };
       await delay(POLL_MS);

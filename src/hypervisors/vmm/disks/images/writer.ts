@@ -52,9 +52,9 @@ export class ImageWriter implements DiskWriter {
 
   flush(done: Completion<void>): void {
     complete(async () => {
-      const landedPages = this.#receiver?.counters().landedPages ?? 0;
-      if (landedPages === this.#flushedPages) return;
-      this.#flushedPages = landedPages;
+      const writtenPages = this.#receiver?.counters().writtenPages ?? 0;
+      if (writtenPages === this.#flushedPages) return;
+      this.#flushedPages = writtenPages;
       await this.#opened.image.flush();
     }, done);
   }
