@@ -7,7 +7,7 @@ import { scenario } from './scenario.js';
 const plans = arbitraries.faultPlan({ hosts: 3, clients: 0, durationUs: 5_000_000 });
 const seeds = fc.noShrink(fc.nat()); // A smaller seed is not a simpler run.
 
-test('under any faults, each VM has an address of its own, which follows it', () =>
+test('under random faults, each VM has a unique IP address that follows it from host to host', () =>
   fc.assert(
     fc.asyncProperty(seeds, plans, async (seed, plan) => {
       const { violation } = await simulateCluster({ ...scenario, seed, plan });

@@ -24,20 +24,20 @@ const EQUAL = {
 const compare = (found: object) =>
   comparisonOf({ verify: 'after' } as never, { ...EQUAL, ...found }, false);
 
-test('a comparison that was cut short is neither verified nor different, and says why', () => {
+test('an interrupted memory comparison is reported as unverified, with the reason, and not as a mismatch', () => {
   const result = compare({ complete: false, cutShortBy: 'the link broke' });
   assert.equal(result.verified, null);
   assert.match(result.unverifiedReason ?? '', /only 8 pages were compared: the link broke/);
   assert.equal(differenceIn({ ...RECEIPT, ...result }), null);
 });
 
-test('a difference counts also when the comparison was cut short', () => {
+test('a mismatch is reported even if the memory comparison was interrupted', () => {
   const result = compare({ complete: false, differentPages: 1 });
   assert.deepEqual([result.verified, result.unverifiedReason], [false, null]);
   assert.equal(differenceIn({ ...RECEIPT, ...result })?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
 });
 
-test('the receipt names the comparison that was used', () => {
+test('the migration receipt names the comparison method: keyed hash, CRC-32C or none', () => {
   const used = [{}, { isKeyed: false }, { comparedPages: 0, complete: false }];
   assert.deepEqual(
     used.map((found) => compare(found).comparison),
@@ -45,7 +45,7 @@ test('the receipt names the comparison that was used', () => {
   );
 });
 
-test('the receipt of an older agent is read as a comparison by CRC, and as unknown when cut short', () => {
+test("an older agent's receipt is read as a CRC comparison, with an unknown result if that was interrupted", () => {
   const { responseSerialize: write, responseDeserialize: read } = adminMethods.migrate;
   const { receipt } = read(write({ receipt: { verified: false, comparedPages: 8 } }));
   assert.ok(receipt);
@@ -53,7 +53,7 @@ test('the receipt of an older agent is read as a comparison by CRC, and as unkno
   assert.deepEqual([verified, comparison], [null, 'crc32c']);
 });
 
-test('a plan fails when one of its VMs arrived different', async () => {
+test("running a plan fails if a migrated VM's memory differs from the source", async () => {
   const before = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, { type: 'evacuate', subject: 'a' }), 'ann');
   const [move] = run.step({ type: 'beat', nowUs: 0, cluster: before });

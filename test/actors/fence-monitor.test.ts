@@ -4,7 +4,7 @@ import { calmPlan, World } from '../../sim/index.ts';
 import { fenceMonitorActor, type MonitorParts } from '../../src/actors/vms/fence-monitor.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 
-test('a fence agent that hangs is killed and warned of once, until it works again', () => {
+test('a fence agent that hangs is killed and logged once, and the warning clears when it works again', () => {
   const world = new World({ seed: 1, plan: calmPlan, hosts: ['a'], clients: [] });
   const [tested, logged]: [string[], unknown[]] = [[], []];
   const fenceWarnings = new Map<string, string>();

@@ -8,7 +8,7 @@ import { systemRandom } from '../../src/system/random.ts';
 import { promised } from '../../src/util/promised.ts';
 import { sha256 } from './replica-world.ts';
 
-test('a follower that a voter replaces answers every command, read or not', async () => {
+test('a stopped follower fails all pending commands as outcome unknown, including those still in its mailbox', async () => {
   const host = createNactHost({
     clock: systemClock(),
     onFatal: assert.ifError,

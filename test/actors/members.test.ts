@@ -20,13 +20,13 @@ function seen(version: string | null, predatesFormat = false): GroupMember {
   );
 }
 
-test('a member is older only if its version is numerically lower', () => {
+test("a member is marked as older only if its version is numerically lower than this host's", () => {
   const older = ['0.9.0', '0.10.0', '0.11.0', null].filter((version) => seen(version).isOlder);
   assert.deepEqual(older, ['0.9.0']);
   assert.equal(seen('0.9.0').health, 'suspect');
 });
 
-test('a linked host of the first release is older and alive, not suspect', () => {
+test('a connected host that runs the first release is shown as older and alive, not as suspect', () => {
   const { health, isOlder } = seen(null, true);
   assert.deepEqual({ health, isOlder }, { health: 'alive', isOlder: true });
 });

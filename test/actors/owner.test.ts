@@ -100,8 +100,8 @@ function propose(
 
 const stop = ({ host }: TestOwner): Promise<void> => new Promise((done) => host.shutdown(done));
 
-describe('the owner', () => {
-  it('begins its life in the log before it proposes anything else', async () => {
+describe('the ownership actor', () => {
+  it('commits a record of its boot to the log before it proposes any other command', async () => {
     const owner = await startOwner();
     const answer = propose(owner, register);
     const first = await owner.held.next();
@@ -114,7 +114,7 @@ describe('the owner', () => {
     await stop(owner);
   });
 
-  it('tells of changes in log order, and before the answer of the command that made them', async () => {
+  it('reports ownership changes in log order, before it answers the command that caused them', async () => {
     const owner = await startOwner();
     const heard: string[] = [];
     owner.ownership.onChange((vm, now) => heard.push(`${vm} ${now?.owner} ${now?.epoch}`));
@@ -129,7 +129,7 @@ describe('the owner', () => {
     await stop(owner);
   });
 
-  it('tells what a snapshot changed', async () => {
+  it('reports the ownership changes that a restored snapshot brings', async () => {
     const owner = await startOwner();
     const heard: string[] = [];
     owner.ownership.onChange((vm, now) => heard.push(`${vm} ${now?.owner ?? 'gone'}`));
@@ -144,7 +144,7 @@ describe('the owner', () => {
     await stop(owner);
   });
 
-  it('proposes a command again whose outcome nobody knows any more', async () => {
+  it('proposes a command again if its outcome is unknown', async () => {
     const owner = await startOwner();
     await owner.held.applyNext();
     const answer = propose(owner, register);
@@ -156,7 +156,7 @@ describe('the owner', () => {
     await stop(owner);
   });
 
-  it('answers that there is no majority while its begin is not applied, unless it is to wait', async () => {
+  it('fails a command with a timeout while its boot record is not applied, and lets a command without one wait', async () => {
     const owner = await startOwner();
     const patient = propose(owner, register);
     const hasty = await propose(owner, register, 5);
@@ -168,7 +168,7 @@ describe('the owner', () => {
     await stop(owner);
   });
 
-  it('halts when its data directory is a copy, and does so again at every later start', async () => {
+  it('halts at every start if its data directory is a copy', async () => {
     const storage = new MemoryStorage(setImmediate);
     for (let start = 0; start < 3; start += 1) {
       const owner = await startOwner(storage);
@@ -185,7 +185,7 @@ describe('the owner', () => {
     }
   });
 
-  it('halts when a copy of its data directory begins a later life', async () => {
+  it('halts when an agent on a copy of its data directory logs a later boot', async () => {
     const owner = await startOwner();
     await owner.held.applyNext();
     owner.held.execute(encodeCommand({ type: 'begin', host: 'a', bootCount: 2, nonce: 'copy' }));
@@ -195,7 +195,7 @@ describe('the owner', () => {
     await stop(owner);
   });
 
-  it('halts once when the disk under its log failed', async () => {
+  it('halts exactly once when the disk that holds its log fails', async () => {
     const owner = await startOwner();
     const status = { voters: VOTERS, leader: null, term: 3, commitIndex: 0, appliedIndex: 0 };
     const halted = {
@@ -214,7 +214,7 @@ describe('the owner', () => {
     await stop(owner);
   });
 
-  it('shows the group as its replica sees it', async () => {
+  it('reports the cluster status as its replica sees it', async () => {
     const owner = await startOwner();
     assert.equal(owner.ownership.group().problem, "the cluster's log is still being loaded");
     const status = { voters: VOTERS, leader: 'b', term: 3, commitIndex: 0, appliedIndex: 0 };
@@ -239,15 +239,15 @@ describe('the owner', () => {
   });
 });
 
-describe('what an owner remembers', () => {
-  it('is one life more at every start, with another nonce', async () => {
+describe('the stored boot record of the ownership actor', () => {
+  it('gets a higher boot count and a new nonce at every start', async () => {
     const storage = new MemoryStorage(setImmediate);
     const [first, second] = [await begin(storage), await begin(storage)];
     assert.deepEqual([first.bootCount, second.bootCount], [1, 2]);
     assert.notEqual(first.nonce, second.nonce);
   });
 
-  it('is the group it was founded with, whatever it is told later', async () => {
+  it('keeps the initial voters even if the configuration changes later', async () => {
     const storage = new MemoryStorage(setImmediate);
     await begin(storage);
     const { initialVoters, isJoined, seat } = await begin(storage, ['a', 'b']);
@@ -257,7 +257,7 @@ describe('what an owner remembers', () => {
     );
   });
 
-  it('is not read when somebody else wrote it', async () => {
+  it('is refused as corrupt if it is malformed', async () => {
     const storage = new MemoryStorage(setImmediate);
     const value = new TextEncoder().encode('{"life":"many"}');
     await promised<void>((done) => storage.put('owner/life', value, done));

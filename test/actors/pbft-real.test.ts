@@ -17,7 +17,7 @@ const NAMES = ['a', 'b', 'c', 'd'];
 const LINEARIZABLE = { kind: 'linearizable' } as const;
 const TIMEOUT_MS = 20_000;
 
-describe('four hosts that do not trust each other, over TLS links, with their logs in files', () => {
+describe('four PBFT replicas over TLS links, with their logs in files', () => {
   const machines = new Map<string, OwnershipMachine>();
   const { placeOf, memberOf, start, stop } = realGroup(NAMES, (name, place) => {
     const machine = new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES });
@@ -32,7 +32,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     return decoded;
   }
 
-  it('agree on who owns a VM, and nobody speaks for another', async () => {
+  it("agree on a VM's owner, and refuse a command made in another host's name", async () => {
     assert.ok((await propose('a', { type: 'register', vm: 'vm1', host: 'a' })).ok);
     const lie = await propose('b', { type: 'unregister', vm: 'vm1', host: 'a', epoch: 1 });
     assert.deepEqual(lie.ok ? null : lie.code, 'otherOwner');
@@ -42,7 +42,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     assert.equal(machines.get('d')?.get('vm1')?.owner, 'a');
   });
 
-  it('go on without their primary, which has everything when it is back', async () => {
+  it('keep committing without their primary, which catches up when it returns', async () => {
     const primary = (await memberOf('b').status()).leader ?? '';
     await stop(primary);
     const other = NAMES.find((name) => name !== primary) ?? '';
@@ -54,13 +54,13 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
     assert.equal(machines.get(primary)?.get('vm1')?.owner, 'a');
   });
 
-  it('refuse a command that no batch holds, and go on', async () => {
+  it('refuse a command too large for a batch, and keep working', async () => {
     const member = memberOf('c');
     await assert.rejects(member.propose(new Uint8Array(600_000), null), { code: 'ERR_DWCP_LIMIT' });
     await member.read(LINEARIZABLE, TIMEOUT_MS);
   });
 
-  it('stop a host that lost its log and kept its key, and say how it comes back', async () => {
+  it('halt a host that lost its log but kept its key, with a hint on how to add it again', async () => {
     // With c stopped, a and b need d's votes for a quorum.
     await stop('c');
     for (const name of ['a', 'b']) await memberOf(name).read(LINEARIZABLE, TIMEOUT_MS);
@@ -75,7 +75,7 @@ describe('four hosts that do not trust each other, over TLS links, with their lo
   });
 });
 
-describe('four hosts, one of which lies', () => {
+describe('four PBFT replicas, one of which equivocates', () => {
   const found: Evidence[] = [];
   const { placeOf, memberOf } = realGroup(NAMES, (name, place) =>
     startPbft({
@@ -86,7 +86,7 @@ describe('four hosts, one of which lies', () => {
     }),
   );
 
-  it('convict it, and a third party can check why', async () => {
+  it('convict the equivocating replica with evidence that a third party can verify', async () => {
     const { authorityPem } = placeOf('c').identity;
     const command = encodeCommand({ type: 'register', vm: 'vm1', host: 'c' });
     const answer = decodeAnswer(await memberOf('c').propose(command, TIMEOUT_MS));

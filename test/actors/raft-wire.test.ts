@@ -46,8 +46,8 @@ function plain(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, plain(each)]));
 }
 
-describe('the wire form of a group', () => {
-  it('keeps every message of the core', () => {
+describe('the wire encoding of Raft', () => {
+  it('round-trips every Raft message', () => {
     fc.assert(
       fc.property(someMessage(), (message) => {
         const outcome = decodeFrame(frameOf(message));
@@ -58,7 +58,7 @@ describe('the wire form of a group', () => {
     );
   });
 
-  it('keeps proposals and what became of them', () => {
+  it('round-trips forwarded proposals and their rejections', () => {
     const proposals = [
       { requestId: 0, data: Uint8Array.of(1, 2) },
       { requestId: 7, data: new Uint8Array() },
@@ -80,27 +80,27 @@ describe('the wire form of a group', () => {
     }
   });
 
-  it('leaves the envelopes of other protocols alone', () => {
+  it('ignores the envelopes of other protocols', () => {
     const other = decodeRaft({ linkPing: {} }, ADDRESS);
     assert.ok(other.ok && other.value === null);
   });
 });
 
-describe('a message of a group is refused', () => {
-  it('from another group, in another name, or for another replica', () => {
+describe('a Raft message is refused', () => {
+  it('if it is from another cluster, has a false sender, or is for another replica', () => {
     assert.match(refusal({ group: 'h', timeoutNow: {} }), /another cluster, "h"/);
     assert.match(refusal({ from: 3, timeoutNow: {} }), /claims to be from replica 3/);
     assert.match(refusal({ to: 3, timeoutNow: {} }), /for replica 3/);
   });
 
-  it('without a body or with a number that is none', () => {
+  it('if it has no body or a number out of range', () => {
     assert.match(refusal({}), /an unknown type/);
     assert.match(refusal({ term: 0, timeoutNow: {} }), /term 0/);
     assert.match(refusal({ term: 2 ** 52, timeoutNow: {} }), /term/);
     assert.match(refusal({ heartbeatReply: 2 ** 60 }), /round/);
   });
 
-  it('with entries that no log could hold', () => {
+  it('if it has impossible log entries or contradicts itself', () => {
     const previous = { index: 4, term: 3 };
     const append = (appendRequest: dwcp.IRaftAppendRequest): string => refusal({ appendRequest });
     assert.match(append({ previous, entries: [{ term: 2 }] }), /entry of term 2/);
@@ -116,7 +116,7 @@ describe('a message of a group is refused', () => {
     assert.match(refusal({ appendReply: both }), /both accepts and rejects/);
   });
 
-  it('with a snapshot that cannot be', () => {
+  it("if it has invalid snapshot metadata or a chunk beyond the snapshot's end", () => {
     const good = {
       index: 4,
       term: 3,
@@ -134,7 +134,7 @@ describe('a message of a group is refused', () => {
     assert.match(refusal({ snapshotChunk: chunk }), /chunk of 2 bytes at 8/);
   });
 
-  it('with a coded error whatever bytes come', () => {
+  it('only with a protocol error, never an exception, for random or mutated bytes', () => {
     let refused = 0;
     const look = (frame: Uint8Array): void => {
       let envelope: dwcp.IEnvelope;
@@ -162,7 +162,7 @@ describe('a message of a group is refused', () => {
   });
 });
 
-describe('what a replica lets through', () => {
+describe("a Raft message that passes the replica's validation", () => {
   const bounds = { from: 2, to: 1, numberMax: 12, termMax: 4 };
   const someInput = fc.oneof(
     { weight: 8, arbitrary: someMessage(bounds).map((message) => ({ message })) },
@@ -173,7 +173,7 @@ describe('what a replica lets through', () => {
     { weight: 2, arbitrary: fc.constant({ elect: true }) },
   );
 
-  it('breaks no assertion of the core, whatever it says', () => {
+  it('never fails an assertion in the Raft state machine', () => {
     let led = 0;
     fc.assert(
       fc.property(fc.array(someInput, { minLength: 5, maxLength: 60 }), (inputs) => {

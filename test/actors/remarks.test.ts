@@ -19,7 +19,7 @@ function asking(): { heard: HeardRemarks; launch: Readonly<Record<string, unknow
   };
 }
 
-test('what an older destination ignores is a refusal or a warning', () => {
+test('a VM feature that an older destination ignores causes a refusal or a warning, as the source specified', () => {
   const { heard } = asking();
   assert.deepEqual(heard.hear({ prepareReply: {} }), [
     'from the source',
@@ -28,7 +28,7 @@ test('what an older destination ignores is a refusal or a warning', () => {
   assert.match(heard.refusal?.message ?? '', /would lose its limits$/);
 });
 
-test("a destination's later report replaces its first, and each warning is new once", () => {
+test("a destination's later notes replace its earlier ones, and each warning is reported only once", () => {
   const { heard, launch } = asking();
   const destination = new RemarkList();
   const report = (envelope: Parameters<typeof addRemarks>[0]): readonly string[] => {
@@ -46,7 +46,7 @@ test("a destination's later report replaces its first, and each warning is new o
   assert.equal(heard.refusal, null);
 });
 
-test("a peer's remarks are bounded, and cannot steer a terminal", () => {
+test("a peer's warnings are limited in number and length, and stripped of terminal control characters", () => {
   const heard = new HeardRemarks('{}', 'b');
   const warnings = Array.from({ length: 100 }, (_, n) => `${n}\x1b[2J\n${'x'.repeat(1000)}`);
   heard.hear({ prepareReply: { remarks: { warnings } } });

@@ -32,7 +32,7 @@ test('a lagging replica installs a large snapshot, and loads it after a restart'
   world.end();
 });
 
-test('a restarted replica applies its log in portions', () => {
+test('a restarted replica applies a long log in bounded batches', () => {
   const world = new ReplicaWorld(1, { log: 'durable' });
   write(world, 100);
   world.crash('host-0');

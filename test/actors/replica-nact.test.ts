@@ -23,7 +23,7 @@ interface Node {
   readonly application: Recorder;
 }
 
-describe('replicas on nact, with timers of the kernel', () => {
+describe('Raft replicas on the nact runtime, with real timers', () => {
   const nodes = new Map<string, Node>();
   const statuses = new Map<string, ReplicaStatus>();
 
@@ -85,7 +85,7 @@ describe('replicas on nact, with timers of the kernel', () => {
     }).then((bytes) => new TextDecoder().decode(bytes));
   }
 
-  it('answer every command once, from all of them at a time', async () => {
+  it('apply and answer each command exactly once when all replicas propose concurrently', async () => {
     const asked = NAMES.flatMap((name) =>
       Array.from({ length: 100 }, (_, at) => propose(name, `${name}${at}`, 10_000)),
     );
@@ -99,7 +99,7 @@ describe('replicas on nact, with timers of the kernel', () => {
     assert.equal(new Set(lists.flat()).size, 300);
   });
 
-  it('go on without their leader, and stop without a majority', async () => {
+  it('keep committing after their leader stops, and fail proposals without a quorum', async () => {
     await propose('a', 'first', 10_000);
     const leader = [...statuses.values()].find(({ role }) => role === 'leader')?.self;
     assert.ok(leader);

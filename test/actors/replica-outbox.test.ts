@@ -18,8 +18,8 @@ function sentBy(...messages: readonly Message[]): readonly Message[] {
   return sent;
 }
 
-describe('what a leader tells of a commit', () => {
-  it('is said at the end of the turn, to each follower', () => {
+describe("a leader's commit notification", () => {
+  it('is buffered and sent to each follower when the outbox is released', () => {
     const sent: Message[] = [];
     const outbox = new ReplicaOutbox((message) => sent.push(message));
     outbox.send(append(2));
@@ -32,14 +32,14 @@ describe('what a leader tells of a commit', () => {
     assert.equal(sent.length, 2);
   });
 
-  it('is not said at all where an append says it, and the latest where several are told', () => {
+  it('is dropped if a later append or commit notification supersedes it', () => {
     assert.deepEqual(sentBy(append(2), append(2, { entries })), [append(2, { entries })]);
     assert.deepEqual(sentBy(append(2), append(2, { commit: 9, previousIndex: 9 })), [
       append(2, { commit: 9, previousIndex: 9 }),
     ]);
   });
 
-  it('is said before anything that does not say it, and never after what came later', () => {
+  it('is sent before any later message to the same follower that does not supersede it', () => {
     const heartbeat = { type: 'heartbeat', from: 1, to: 2, term: 3, commit: 7, round: 2 } as const;
     assert.deepEqual(sentBy(append(2), heartbeat), [append(2), heartbeat]);
     for (const fields of [{ term: 4 }, { previousIndex: 6 }, { commit: 6 }, { round: 1 }]) {

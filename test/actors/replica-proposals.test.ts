@@ -67,8 +67,8 @@ class Log {
   }
 }
 
-describe('proposals of a host', () => {
-  it('run at most once, and once if answered, whatever happens on the way', () => {
+describe("a replica's proposals", () => {
+  it('are applied at most once, and exactly once if they succeed, under loss, duplication and reordering', () => {
     let unknown = 0;
     const someAct = fc.oneof(
       { weight: 4, arbitrary: fc.constant('add' as const) },
@@ -122,7 +122,7 @@ describe('proposals of a host', () => {
     assert.ok(unknown > 0, 'now and then nobody can say');
   });
 
-  it('are unknown only where a snapshot went past them and the session is gone', () => {
+  it('have an unknown outcome only if a snapshot covered them and their session has expired', () => {
     const log = new Log();
     log.add('a');
     for (const { data } of log.proposals.take(0)) log.append(data);
@@ -143,7 +143,7 @@ describe('proposals of a host', () => {
     assert.deepEqual(log.application.commands, ['a', 'b']);
   });
 
-  it('never ask the session to keep more answers than it does', () => {
+  it('are held back so that the session never has to store more answers than its limit', () => {
     const log = new Log({ waiting: 100_000 });
     const count = SESSION_LIMITS.answersPerSession + 500;
     for (let at = 0; at < count; at += 1) log.add(`${at}`);
@@ -157,7 +157,7 @@ describe('proposals of a host', () => {
     assert.equal(log.proposals.take(0).length, 500);
   });
 
-  it('wait here while much is on the way', () => {
+  it('are held back while the limit on bytes in flight is reached', () => {
     const log = new Log({ inflightBytes: 1_000 });
     for (let at = 0; at < 10; at += 1) log.add(`${at}`.repeat(400));
     for (const { data } of log.proposals.take(0)) log.append(data);
@@ -169,7 +169,7 @@ describe('proposals of a host', () => {
     assert.equal(log.proposals.take(0).length, 1);
   });
 
-  it('that ran out of patience are not sent again, and free their place', () => {
+  it('that timed out are not resent, and are not applied after a later proposal', () => {
     const log = new Log();
     log.add('late', 5);
     for (const { data } of log.proposals.take(0)) log.append(data);

@@ -7,7 +7,7 @@ import { Recorder } from './replica-world.ts';
 const NAMES = ['a', 'b', 'c'];
 const TIMEOUT_MS = 20_000;
 
-describe('replicas over TLS links, with their logs in files', () => {
+describe('Raft replicas over TLS links, with their logs in files', () => {
   const applications = new Map<string, Recorder>();
   const { placeOf, memberOf, start, stop } = realGroup(NAMES, (name, place) => {
     const application = new Recorder();
@@ -20,7 +20,7 @@ describe('replicas over TLS links, with their logs in files', () => {
     return new TextDecoder().decode(await memberOf(name).propose(command, TIMEOUT_MS));
   }
 
-  it('answer commands of all of them, large ones and many at a time', async () => {
+  it('answer many large commands proposed concurrently on all replicas', async () => {
     const large = NAMES.flatMap((name) =>
       Array.from({ length: 20 }, (_, at) => `${name}${at} ${'x'.repeat(60_000)}`),
     );
@@ -32,7 +32,7 @@ describe('replicas over TLS links, with their logs in files', () => {
     );
   });
 
-  it('go on when one is stopped, and it has everything when it comes back', async () => {
+  it('keep committing while their leader is stopped, and that replica catches up when it returns', async () => {
     await propose('a', 'before');
     const leader = (await memberOf('a').status()).leader ?? 'a';
     await stop(leader);
@@ -47,7 +47,7 @@ describe('replicas over TLS links, with their logs in files', () => {
     assert.deepEqual(own?.slice(0, others?.length), others);
   });
 
-  it('refuse a directory that another replica uses, or that is of another group', async () => {
+  it('refuse a data directory that another replica uses or that belongs to another cluster', async () => {
     const listen = { host: '127.0.0.1', port: 0 };
     const options = { ...placeOf('a'), application: new Recorder(), peers: [], listen };
     await assert.rejects(startReplica({ ...options, group: 'g' }), { code: 'ERR_DWCP_STORAGE' });

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { timingFor } from '../../src/actors/raft/options.ts';
 import { answer, ReplicaWorld, SECOND_US } from './replica-world.ts';
 
-test('a write at a resting follower does not wait for the end of the rest', () => {
+test('a write on a follower commits promptly when the leader has crashed during slow idle heartbeats', () => {
   const replicas = new ReplicaWorld(3, { timing: timingFor(150) });
   const [leader, follower] = [replicas.leader(), replicas.follower()];
   replicas.run(3 * SECOND_US);

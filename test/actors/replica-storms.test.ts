@@ -26,11 +26,11 @@ const LOGS: readonly LogKind[] = ['memory', 'durable'];
 
 for (const log of LOGS)
   describe(`a replica on a ${log} log`, () => {
-    it('gets every command through storms and leaders that die, once', () => {
+    it('applies commands exactly once despite message loss, duplication, reordering and leader crashes', () => {
       for (let seed = 1; seed <= 4; seed += 1) stormy(log, seed);
     });
 
-    it('comes back with what was applied', () => {
+    it('keeps its applied state when all hosts crash and restart', () => {
       const limits = { snapshotEveryEntries: 20, keptTailEntries: 5 };
       const world = new ReplicaWorld(3, { limits, log });
       const proposed = Array.from({ length: 50 }, (_, at) => world.propose('host-0', `c${at}`));
@@ -46,7 +46,7 @@ for (const log of LOGS)
       world.end();
     });
 
-    it('that was away for long gets a snapshot, and its own proposals are answered', () => {
+    it('catches up by snapshot after a long partition, and gets answers to its own proposals', () => {
       const limits = { snapshotEveryEntries: 20, keptTailEntries: 0, snapshotChunkBytes: 64 };
       const world = new ReplicaWorld(3, { limits, log });
       const leader = world.leader();

@@ -14,7 +14,7 @@ import {
 } from './replica-world.ts';
 
 describe('a replica', () => {
-  it('answers a proposal on the host that made it, wherever the leader is', () => {
+  it('answers a proposal on the proposing host, whether that is the leader or a follower', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const proposed = world.names.map((name) => world.propose(name, `from ${name}`));
@@ -31,7 +31,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('answers only what it has applied itself', () => {
+  it('answers a proposal only after applying it locally', () => {
     const world = new ReplicaWorld(3);
     const follower = world.follower();
     const proposed = world.propose(follower, 'x');
@@ -40,7 +40,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('of a group of one host needs nobody', () => {
+  it('commits on its own in a single-host cluster', () => {
     const world = new ReplicaWorld(1);
     const proposed = world.propose('host-0', 'alone');
     world.await('the answer', () => answered([proposed]));
@@ -48,7 +48,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('proposes what comes together in one write and few messages', () => {
+  it('batches concurrent proposals into few append messages', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const first = world.propose(leader, 'opens the session');
@@ -66,7 +66,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('proposes again what the network swallowed', () => {
+  it('resends a proposal that the network lost', () => {
     const world = new ReplicaWorld(3);
     const follower = world.follower();
     let swallowed = 0;
@@ -83,7 +83,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('without a majority says who is missing when patience is over', () => {
+  it('names the unreachable voters when a proposal times out without a quorum', () => {
     const world = new ReplicaWorld(3);
     world.leader();
     world.crash('host-1');
@@ -101,7 +101,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('waits for a majority for ever when patience has no end', () => {
+  it('keeps a proposal without a timeout waiting until the quorum is back', () => {
     const world = new ReplicaWorld(3);
     world.leader();
     world.crash('host-1');
@@ -115,7 +115,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('takes no more proposals than it may hold, by number and by bytes', () => {
+  it('refuses proposals beyond its queue limits on count and on bytes', () => {
     const proposals = { waiting: 10, waitingBytes: 1_000 };
     const world = new ReplicaWorld(3, { proposals });
     const many = Array.from({ length: 12 }, (_, at) => world.propose('host-0', `${at}`));
@@ -130,7 +130,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('refuses a command that fits into no message', () => {
+  it('refuses a command larger than the maximum message size', () => {
     const world = new ReplicaWorld(3, { limits: { messageBytes: 4_096 } });
     const proposed = world.propose('host-0', 'x'.repeat(4_096));
     world.await('the answer', () => answered([proposed]));
@@ -138,7 +138,7 @@ describe('a replica', () => {
     world.end();
   });
 
-  it('runs nothing twice when the group forgot its session, and goes on in another', () => {
+  it('opens a new session when the cluster has evicted its old one, and applies no command twice', () => {
     const world = new ReplicaWorld(3);
     const first = world.propose('host-0', 'first');
     world.await('the answer', () => answered([first]));
@@ -159,14 +159,14 @@ describe('a replica', () => {
   });
 });
 
-describe('reads of a replica', () => {
+describe('reads on a replica', () => {
   const kinds = [
     { kind: 'linearizable' },
     { kind: 'lease', maxDriftPpm: 500 },
     { kind: 'stale' },
   ] as const;
 
-  it('are answered under each guarantee, by leader and follower', () => {
+  it('succeed on the leader and on followers as linearizable, lease and stale reads', () => {
     const world = new ReplicaWorld(3);
     world.leader();
     const proposed = world.propose('host-0', 'x');
@@ -187,7 +187,7 @@ describe('reads of a replica', () => {
     world.end();
   });
 
-  it('wait for a leader, and end with patience', () => {
+  it('wait for a leader, and time out without a quorum', () => {
     const world = new ReplicaWorld(3);
     const outcomes: Outcome<ReadPoint>[] = [];
     const guarantee = { kind: 'linearizable' } as const;
@@ -210,7 +210,7 @@ describe('reads of a replica', () => {
 });
 
 describe('leadership', () => {
-  it('is handed over when the leader is asked to', () => {
+  it('is transferred on a request to the leader, while a request to a follower or a concurrent one fails', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const to = world.follower();
@@ -233,7 +233,7 @@ describe('leadership', () => {
 });
 
 describe('a replica whose disk fails', () => {
-  it('stops, says why and answers what waits, while the others go on', () => {
+  it('halts with the reason and fails its proposals, while the other replicas keep committing', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const other = world.follower();
@@ -253,8 +253,8 @@ describe('a replica whose disk fails', () => {
   });
 });
 
-describe('what a replica refuses', () => {
-  it('is told once per peer, and changes nothing', () => {
+describe('a message that a replica refuses', () => {
+  it('is reported once per peer and has no effect if it is for another cluster', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const strange = (envelope: dwcp.IEnvelope): void => {
@@ -273,7 +273,7 @@ describe('what a replica refuses', () => {
     world.end();
   });
 
-  it('is what only a liar says', () => {
+  it('does not disturb the leader if only a Byzantine peer could have sent it', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const liar = world.follower();

@@ -49,7 +49,7 @@ function parts(): {
   return { node, replica, links, link, router };
 }
 
-test('consensus goes to the replica even while the node is full, and the rest to the node', () => {
+test("the router delivers Raft messages to the replica even while the node's mailbox is full", () => {
   const { node, replica, router } = parts();
   node.answer = 'full';
   assert.equal(router.tell(RAFT), 'accepted');
@@ -61,13 +61,13 @@ test('consensus goes to the replica even while the node is full, and the rest to
   assert.deepEqual(node.heard, [MOVE]);
 });
 
-test('a replica that is full costs its message and stops nobody from reading', () => {
+test('a message for a replica with a full mailbox is dropped without blocking the link', () => {
   const { replica, router } = parts();
   replica.answer = 'full';
   assert.equal(router.tell(RAFT), 'accepted');
 });
 
-test('what the replica sends travels on the link that is up, and is lost on one that is down', () => {
+test("a replica's message is sent while the link is up, and dropped while the link is down", () => {
   const { node, replica, links, link, router } = parts();
   const up = {
     type: 'linkUp',
@@ -95,7 +95,7 @@ test('what the replica sends travels on the link that is up, and is lost on one 
   );
 });
 
-test('an envelope for a protocol that nobody registered is lost, and its link reads on', () => {
+test('a message for an unregistered protocol is dropped without blocking the link', () => {
   const { node, replica, router } = parts();
   node.answer = 'full';
   for (const to of ['gossip/1', '', 'migration-of-old']) {
@@ -104,7 +104,7 @@ test('an envelope for a protocol that nobody registered is lost, and its link re
   assert.deepEqual([node.heard, replica.heard], [[], []]);
 });
 
-test('one prefix has one actor', () => {
+test('registering a second actor for the same address prefix throws', () => {
   const { node, router } = parts();
   assert.throws(() => router.register('replica', node, 'lose'), /two actors hear "replica"/);
 });

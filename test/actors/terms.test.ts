@@ -18,7 +18,7 @@ function termsWithLaunchOf(length: number): ReturnType<typeof termsOf> {
   return termsOf(name, vm, { to: 'b' }, { resumeGraceMs: 0 });
 }
 
-test('the source refuses exactly the launch data that a destination would', () => {
+test("the source enforces the same size limit on a VM's launch data as the destination", () => {
   const [most, more] = [termsWithLaunchOf(65_536), termsWithLaunchOf(65_537)];
   assert.ok(most.ok && !more.ok);
   assert.equal(decodeTerms('m1', encodeTerms(most.value)).launchJson.length, 65_536);
@@ -27,7 +27,7 @@ test('the source refuses exactly the launch data that a destination would', () =
   assert.match(more.error.hint ?? '', /command line/);
 });
 
-test('the source refuses exactly the command lines that a destination would', () => {
+test("the source enforces the same limits on QEMU's command line as the destination", () => {
   const words = (count: number): string[] => Array(count).fill('-S');
   const long = (length: number): string[] => ['-append', 'x'.repeat(length)];
   for (const args of [words(512), long(4096)])

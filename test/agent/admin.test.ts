@@ -76,7 +76,7 @@ function coded(code: ErrorCode): (error: unknown) => boolean {
   return (error) => error instanceof DwcpError && error.code === code;
 }
 
-test('status, guests and migrations cross the wire unchanged', async () => {
+test('status, VM list and migration list reach the admin client unchanged', async () => {
   const status = await asked(operator, (client) => client.status());
   assert.equal(status.node, 'a');
   assert.equal(status.bulkPort, 7001);
@@ -100,7 +100,7 @@ test('a migration streams its progress and ends with the receipt', async () => {
   assert.deepEqual(node.calls, [['migrate', 'vm1', { to: 'b', maxDowntimeMs: 50 }]]);
 });
 
-test('every option of a move reaches the node as it was given, and an empty one not at all', async () => {
+test('every migration option reaches the node unchanged, and options with empty values are omitted', async () => {
   const all: Required<MigrateOptions> = {
     to: 'b',
     maxDowntimeMs: 50,
@@ -126,7 +126,7 @@ test('every option of a move reaches the node as it was given, and an empty one 
   assert.deepEqual(arrived, [all, { to: 'b' }]);
 });
 
-test('a failed migration arrives as its own coded error with its hint', async () => {
+test('a failed migration reaches the admin client with its error code, message and hint', async () => {
   node.refusal = new DwcpError('ERR_DWCP_NO_ROOM', 'b lacks 3 GiB', { hint: 'Free memory on b.' });
   await assert.rejects(
     asked(operator, (client) => client.migrate('vm1', { to: 'b' }, () => {})),
@@ -138,7 +138,7 @@ test('a failed migration arrives as its own coded error with its hint', async ()
   );
 });
 
-test('acts reach the node, the claim with the name in the certificate', async () => {
+test("admin commands reach the node, and a claim carries the operator's name from the client certificate", async () => {
   await asked(operator, async (client) => {
     assert.deepEqual(await client.claim('vm1'), { guest: 'vm1', epoch: 2, resumed: true });
     const members = await client.changeGroup({ type: 'replace', host: 'c', by: 'd' });
@@ -167,7 +167,7 @@ test('acts reach the node, the claim with the name in the certificate', async ()
   );
 });
 
-test('a node that is no operator is refused, also for a migration, a backup and a restore', async () => {
+test('a client that is not an operator is refused for status, migration, backup and restore', async () => {
   await assert.rejects(
     asked(other, (client) => client.status()),
     coded('ERR_DWCP_IDENTITY'),
@@ -198,7 +198,7 @@ test('every unary RPC of the proto refuses a certificate that is not an operator
   assert.deepEqual(node.calls, []);
 });
 
-test("a certificate of another authority and an agent's wrong name are refused by TLS", async () => {
+test('TLS fails for a client certificate from another CA, and for an agent with an unexpected name', async () => {
   await assert.rejects(
     asked(stranger, (client) => client.status()),
     coded('ERR_DWCP_PEER_UNREACHABLE'),
@@ -209,7 +209,7 @@ test("a certificate of another authority and an agent's wrong name are refused b
   );
 });
 
-test('a new certificate is what the next operator sees, and who is connected stays connected', async () => {
+test('a reloaded certificate is presented to new clients, and existing clients keep working', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-admin-'));
   const files = saveNode(directory, await issueNode(authority, 'a'));
   const credentials = Credentials.load(files);
@@ -232,7 +232,7 @@ test('a new certificate is what the next operator sees, and who is connected sta
   }
 });
 
-test('an operator whose certificate was revoked gets no further call through, connected or not', async () => {
+test('calls with a revoked operator certificate are refused on both existing and new connections', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-admin-'));
   saveAuthority(directory, authority);
   const { crlFile } = await signList(directory, []);
@@ -267,7 +267,7 @@ test('an operator whose certificate was revoked gets no further call through, co
   }
 });
 
-test('nothing older than TLS 1.3 is spoken to operators', async () => {
+test('the admin service refuses TLS versions older than 1.3', async () => {
   await assert.rejects(serialAt(service.port, 'TLSv1.2'), /alert protocol version/);
 });
 
@@ -293,7 +293,7 @@ function serialAt(port: number, maxVersion: SecureVersion = 'TLSv1.3'): Promise<
   });
 }
 
-test("answers and requests beyond gRPC's usual sizes arrive whole", async (t) => {
+test("responses and requests larger than gRPC's default limits arrive intact", async (t) => {
   const args = ['-name', 'é'.repeat(15_000)];
   const spec = { kind: 'qemu', args, sharedDisks: [], localDisks: [] } as const;
   const defined = Array.from({ length: 550 }, (_, index) => ({ vm: `vm${index}`, spec }));
@@ -309,7 +309,7 @@ test("answers and requests beyond gRPC's usual sizes arrive whole", async (t) =>
   );
 });
 
-test('a very long error keeps its code, its beginning and its end', async (t) => {
+test('a very long error is shortened in the middle and keeps its code', async (t) => {
   for (const filler of ['x', '😀', '\u0001']) {
     const text = `begin${filler.repeat(100_000)}end`;
     const error = new DwcpError('ERR_DWCP_GUEST_FAILED', text, { hint: text });

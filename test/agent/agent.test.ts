@@ -15,7 +15,7 @@ import { MODE_RULES } from './samples.ts';
 
 const LOOPBACK = { host: '127.0.0.1', port: 0 };
 
-test('an agent serves its node and stops whole', async () => {
+test('an agent starts its node from the configuration, serves admin and health requests, and stops serving on stop', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-agent-'));
   try {
     const identity = await issueNode(await createAuthority(), 'a');

@@ -24,13 +24,13 @@ function config(...words: readonly string[]): string {
   return execFileSync(process.execPath, [BIN, 'config', ...words], { encoding: 'utf8', env });
 }
 
-test('check names the overrides of a sound file, and makes no data directory', () => {
+test('config check lists the environment overrides of a valid file, and creates no data directory', () => {
   const expected = { file, node: 'a', overrides: ['DWCP_LINK_STREAMS'], warnings: [] };
   assert.deepEqual(JSON.parse(config('check', file, '--json')), expected);
   assert.equal(existsSync(join(directory, 'data')), false);
 });
 
-test("check refuses another host's certificate and an unknown flag", () => {
+test("config check refuses another host's certificate and an unknown feature flag", () => {
   const sound = loadAgentConfig(file, {});
   assert.throws(() => checkConfig({ ...sound, id: 'b' }), { code: 'ERR_DWCP_IDENTITY' });
   const flagsFile = join(directory, 'flags.yaml');
@@ -50,7 +50,7 @@ test('the example configuration needs only the files that the keys commands writ
   assert.deepEqual(checkConfig(loadAgentConfig(join(dir, 'agent.yaml'), {})), []);
 });
 
-test('show prints defaults and overrides as a configuration that means the same', () => {
+test('config show prints defaults and overrides as an equivalent configuration file', () => {
   const shown = config('show', file);
   assert.match(shown, /^# DWCP_LINK_STREAMS overrides.*electionMs: \d+.*streams: 8/s);
   assert.deepEqual(parseAgentConfig(shown, {}, 'shown'), loadAgentConfig(file, env));

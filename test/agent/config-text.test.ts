@@ -23,7 +23,7 @@ describe('a configuration file', () => {
     return loadAgentConfig(file, {});
   };
 
-  test('says the same in every encoding and with every end of line', () => {
+  test('parses identically in UTF-8 and UTF-16, with a byte order mark, and with CRLF line endings', () => {
     const expected = load(example);
     const saved: Readonly<Record<string, Uint8Array | string>> = {
       'UTF-8 with a mark': `\uFEFF${example}`,
@@ -35,7 +35,7 @@ describe('a configuration file', () => {
     for (const [how, bytes] of Object.entries(saved)) assert.deepEqual(load(bytes), expected, how);
   });
 
-  test('has the defaults of a section whose keys are all commented out', () => {
+  test('uses the defaults for a section whose keys are all commented out', () => {
     const plain = load(example.replace(/^log:\n(?: .*\n|\n)*/m, ''));
     assert.deepEqual(
       load(example.replace(/^log:\n(?: .*\n|\n)*/m, 'log:\n  # level: debug\n')),
@@ -43,7 +43,7 @@ describe('a configuration file', () => {
     );
   });
 
-  test('in an old code page is refused with the line', () => {
+  test('in a legacy code page is refused with the line number', () => {
     const bytes = Buffer.concat([Buffer.from('id: host-a\n# caf'), Buffer.from([0xe9, 0x0a])]);
     assert.throws(() => load(bytes), { code: 'ERR_DWCP_CONFIG', message: /line 2 .* not UTF-8/ });
   });

@@ -55,12 +55,12 @@ test('a minimal file gets documented defaults', () => {
   assert.equal(config.log.level, 'info');
 });
 
-test('the example file in docs is accepted as it stands', () => {
+test('the example configuration in docs is accepted unchanged', () => {
   const text = readFileSync(new URL('../../../docs/agent.example.yaml', import.meta.url), 'utf8');
   assert.equal(parseAgentConfig(text, {}, 'example').peers.length, 2);
 });
 
-test('the example file in docs names every key, and the defaults that it names are the defaults', () => {
+test('the example configuration in docs lists every key, and its default values match the real defaults', () => {
   const text = readFileSync(new URL('../../../docs/agent.example.yaml', import.meta.url), 'utf8');
   const example = parseYaml(text) as Record<string, unknown>;
   const named = leafPaths().filter((keys) => {
@@ -150,7 +150,7 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
   }
 });
 
-test('a network is untrusted until somebody says otherwise, of all peers or of one', () => {
+test("a peer's network is not trusted unless configured, and invalid encryption or cipher values are refused", () => {
   const of = (link: string, peer: string) =>
     parseAgentConfig(
       `${MINIMAL}peers: [{ id: b, address: "h:1"${peer} }]\nlink: { ${link} }\n`,
@@ -168,14 +168,14 @@ test('a network is untrusted until somebody says otherwise, of all peers or of o
   );
 });
 
-test('a node named twice is refused', () => {
+test("a peer with this host's own id is refused", () => {
   assert.match(
     refusal(`${MINIMAL}\npeers: [{ id: host-a, address: "h:1" }]`).message,
     /peers\.0\.id: "host-a" is named twice/,
   );
 });
 
-test('a variable overrides a key, and is checked like one', () => {
+test('an environment variable overrides a configuration key, and is validated like the key', () => {
   assert.equal(variableName(['identity', 'certFile']), 'DWCP_IDENTITY_CERT_FILE');
   const environment = { DWCP_LINK_STREAMS: '16', DWCP_IDENTITY_CERT_FILE: 'x.pem' };
   const config = parseAgentConfig(MINIMAL, environment, 'agent.yaml');
@@ -187,12 +187,12 @@ test('a variable overrides a key, and is checked like one', () => {
   assert.match(refusal(MINIMAL, { DWCP_LINK_STREAMS: '9999' }).message, /link\.streams/);
 });
 
-test('a bandwidth is bytes per second or text with a unit', () => {
+test('a bandwidth with a unit, such as 100MiB/s, is parsed to bytes per second', () => {
   const config = parseAgentConfig(`${MINIMAL}\nlink: { maxBandwidth: 100MiB/s }`, {}, 'x');
   assert.equal(config.link.maxBandwidth, 100 * 2 ** 20);
 });
 
-test('voters are this host or peers of it, each once', () => {
+test('each voter must be this host or one of its peers, and be listed only once', () => {
   const withVoters = (voters: string): string =>
     `${MINIMAL}peers: [{ id: b, address: "10.0.0.2:7000" }]\ngroup: { voters: [${voters}] }\n`;
   const config = parseAgentConfig(withVoters('host-a, b'), {}, 'agent.yaml');

@@ -8,7 +8,7 @@ import type { NodeEvent } from '../../src/api.ts';
 import { refuseMisspelled } from '../../src/hypervisors/qemu/misspelled.ts';
 import { FakeNode } from './fake-node.ts';
 
-test('/ready follows the quorum, while /health stays ok', async (t) => {
+test('/ready returns 503 without a quorum, while /health still returns 200', async (t) => {
   const node = new FakeNode();
   const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
   t.after(() => server.close());
@@ -19,7 +19,7 @@ test('/ready follows the quorum, while /health stays ok', async (t) => {
   assert.deepEqual([await statusOf('/ready'), await statusOf('/health')], [503, 200]);
 });
 
-test('a dead host is a problem unless it is drained and empty, and two voters get a warning', () => {
+test('health reports a dead host as a problem unless it is drained and empty, and warns about a two-voter cluster', () => {
   const node = new FakeNode();
   assert.match(healthOf(node).problems.join(), /^d is unreachable/);
   const members = node.groupMembers();
@@ -33,7 +33,7 @@ test('a dead host is a problem unless it is drained and empty, and two voters ge
   );
 });
 
-test('a lost quorum is logged once, and an election is not', (t) => {
+test('a lost quorum is logged once, and a brief election is not logged', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const events$ = new Subject<NodeEvent>();
   const lines: string[] = [];
@@ -47,7 +47,7 @@ test('a lost quorum is logged once, and an election is not', (t) => {
   assert.deepEqual(lines, ['lost', 'back']);
 });
 
-test('a web session ends when its operator is revoked', () => {
+test("a web UI session ends when its operator's certificate is revoked", () => {
   let isRevoked = false;
   const access = new PageAccess();
   const session = access.enter(access.invite('ann', () => isRevoked)) ?? '';
@@ -56,7 +56,7 @@ test('a web session ends when its operator is revoked', () => {
   assert.equal(access.operatorOf(session), null);
 });
 
-test('a misspelled QEMU option is refused, and an unknown one is not', () => {
+test('a near misspelling of a QEMU option is refused with a suggestion, and other unknown options are accepted', () => {
   assert.throws(() => refuseMisspelled(['-dispaly', 'none']), { hint: 'Did you mean -display?' });
   refuseMisspelled(['-display', 'none', '-no-hpet', '-no-acpi', '-of-tomorrow', 'x']);
 });

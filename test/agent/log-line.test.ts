@@ -12,7 +12,7 @@ function said(write: (logger: pino.Logger) => void): string {
   return lines.join('\n').replace(/^\d\d:\d\d:\d\d /, '');
 }
 
-test('a line says who, what and the facts, and nothing that a reader has no use for', () => {
+test("a log line shows the host, the message and its fields, without the logger's metadata", () => {
   assert.equal(
     said((logger) => logger.info('read the identity')),
     'host-a: read the identity',
@@ -23,7 +23,7 @@ test('a line says who, what and the facts, and nothing that a reader has no use 
   );
 });
 
-test('a coded error comes with what to do, any other with where it came from', () => {
+test('a dwcp error is logged with its hint, and any other error with its stack trace', () => {
   const coded = new DwcpError('ERR_DWCP_LISTEN', 'port 1 is taken', { hint: 'Free the port.' });
   assert.equal(
     said((logger) => logger.error({ err: coded }, 'no metrics')),
@@ -33,7 +33,7 @@ test('a coded error comes with what to do, any other with where it came from', (
   assert.match(other, /^ERROR host-a: crashed: RangeError: too far\n +at .*log-line/);
 });
 
-test('names from elsewhere cannot steer the terminal, and other text passes as it is', () => {
+test('control characters in logged names are escaped, and non-JSON lines pass through unchanged', () => {
   const name = 'vm\u001b[2J\r\u0007';
   assert.equal(
     said((logger) => logger.info({ guest: name }, 'moves')),
@@ -43,14 +43,14 @@ test('names from elsewhere cannot steer the terminal, and other text passes as i
   assert.equal(logLineForPeople('{"half'), '{"half');
 });
 
-test('the journal gets a priority, and a sentence that begins with the VM or else the same JSON', () => {
+test('a journal line has a priority prefix, followed by text that starts with the VM or by the unchanged JSON', () => {
   const line = JSON.stringify({ level: 50, time: 1, node: 'a', vm: 'web', msg: 'failed' });
   assert.equal(logLineForJournal(line, 'text'), '<3>VM "web": failed');
   assert.equal(logLineForJournal(line, 'json'), `<3>${line}`);
   assert.match(logLineForJournal('{"level":30,"code":"ERR_DWCP_IDENTITY"}', 'text'), /^<4>/);
 });
 
-test('no text can forge a line or a priority, not even where journald splits a long line', () => {
+test("logged text cannot forge a journal line or priority, even when it exceeds journald's line limit", () => {
   const record = { level: 30, vm: 'x\n<0>a\0<0>b\r', msg: '<0>€'.repeat(20_000) };
   const text = logLineForJournal(JSON.stringify(record), 'text');
   assert.match(text, /^<6>\P{Cc}+$/u);

@@ -127,7 +127,7 @@ function values(side: 'a' | 'b', name: string): readonly number[] {
   return seen.flatMap((each) => each[side].series.get(name) ?? []);
 }
 
-test('the series of a link say what it carries', async () => {
+test('link metrics report the connection, its stream count and its mode', async () => {
   const up = 'dwcp_link_connected{peer="b"}';
   await lookUntil(({ a, b }) => {
     return a.series.get(up) === 1 && b.series.get('dwcp_link_streams{peer="a"}') === 2;
@@ -137,7 +137,7 @@ test('the series of a link say what it carries', async () => {
   assert.equal(a.series.get('dwcp_link_changes_total{peer="b",change="peerUp"}'), 1);
 });
 
-test('the series of a migration follow it while it runs, on both sides', async () => {
+test('metrics on the source and the destination track a migration from start to finish', async () => {
   const { node } = agent('a');
   await lookUntil(({ a }) => a.series.get('dwcp_group_has_leader') === 1, 'a leader');
   const options = { memoryBytes: MEMORY_BYTES, dirtyBytesPerSec: DIRTY_BYTES_PER_SEC };
@@ -202,7 +202,7 @@ test('the series of a migration follow it while it runs, on both sides', async (
   );
 });
 
-test('alerts and dashboards name the series of a scrape during the move, and leave none out unsaid', () => {
+test('alerts and dashboards use only exported metrics, and cover all of them except a known list', () => {
   const during = seen.find(({ a }) => a.series.get('dwcp_migrations_running{side="source"}') === 1);
   assert.ok(during !== undefined);
   const { declared } = during.a;
@@ -225,7 +225,7 @@ test('alerts and dashboards name the series of a scrape during the move, and lea
   assert.deepEqual(unshown.sort(), NOT_SHOWN.toSorted(), 'nobody shows these');
 });
 
-test('a change of the mode of a link is counted on both sides', async () => {
+test('a link mode change is counted on both hosts', async () => {
   await agent('a').node.setLinkMode('b', 'internet');
   const changes = (peer: string) =>
     `dwcp_link_mode_changes_total{peer="${peer}",to="internet",outcome="agreed"}`;
@@ -238,7 +238,7 @@ test('a change of the mode of a link is counted on both sides', async () => {
   await lookUntil(({ a }) => a.series.get(mode) === 1, mode);
 });
 
-test('a guest that dies is a fault with its code', async () => {
+test('a VM that dies is counted as a fault with its error code', async () => {
   const [guest] = agent('b').node.guests();
   assert.ok(guest !== undefined);
   process.kill(guest.pid, 'SIGKILL');
@@ -247,7 +247,7 @@ test('a guest that dies is a fault with its code', async () => {
   assert.equal(values('b', 'dwcp_guests{state="running"}').at(-1), 0);
 });
 
-test('a link that breaks says so, and why', async () => {
+test('a broken link is reported as disconnected, with its error code', async () => {
   await agent('b').stop();
   const why = 'dwcp_link_problem{peer="b",code="ERR_DWCP_PEER_UNREACHABLE"}';
   const last = seen.at(-1)?.b;
@@ -262,7 +262,7 @@ test('a link that breaks says so, and why', async () => {
   assert.equal(values('a', 'dwcp_link_changes_total{peer="b",change="peerDown"}').at(-1), 1);
 });
 
-test('every series that is declared was produced by all this', () => {
+test('every declared metric had a nonzero value in the preceding tests, apart from known exceptions', () => {
   const produced = new Set<string>();
   const declared = new Set<string>();
   for (const each of seen.flatMap(({ a, b }) => [a, b])) {

@@ -95,7 +95,7 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_anomalies_total{peer="b",signal="stopped_ms",direction="worse"}', 0],
 ];
 
-test('every exported series has a producer, and no other series is exported', async () => {
+test("the metrics endpoint exports exactly the expected series, with the node's values", async () => {
   const node = new FakeNode();
   const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
   try {
@@ -133,7 +133,7 @@ test('every exported series has a producer, and no other series is exported', as
   }
 });
 
-test('a guest that left and a migration that ended leave no stale series', async () => {
+test('a removed VM and a finished migration leave no stale series', async () => {
   const node = new FakeNode();
   const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
   try {
@@ -150,7 +150,7 @@ test('a guest that left and a migration that ended leave no stale series', async
   }
 });
 
-test('a node without a content cache exports nothing of one', async () => {
+test('a node without a content cache exports no content cache metrics', async () => {
   const node = new FakeNode();
   node.cache = null;
   const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
@@ -162,7 +162,7 @@ test('a node without a content cache exports nothing of one', async () => {
   }
 });
 
-test('health names the node and its peers, and a taken port is a coded error', async () => {
+test('/health lists the node and its peers, and a port in use fails with ERR_DWCP_LISTEN', async () => {
   const node = new FakeNode();
   const server = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
   try {
@@ -177,7 +177,7 @@ test('health names the node and its peers, and a taken port is a coded error', a
   }
 });
 
-test('liars, suspects, a stuck group and a plan under way have their series', async (t) => {
+test('metrics report convicted and suspected hosts, a stuck cluster and a running plan', async (t) => {
   const node = new FakeNode();
   const voters = [...'abcdefg'];
   // The series is derived from the problem's text, so take that text from the real engine.
@@ -222,7 +222,7 @@ test('liars, suspects, a stuck group and a plan under way have their series', as
   for (const [name, value] of Object.entries(expected)) assert.equal(series.get(name), value, name);
 });
 
-test('only a copy that runs or may be resumed counts as an owner', async (t) => {
+test('the VM epoch metric is exported only for running and paused VMs', async (t) => {
   const node = new FakeNode();
   const states = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
   const guest = node.guestList[0] ?? assert.fail();

@@ -18,7 +18,7 @@ function run(...args: readonly string[]): string {
   return stdout + stderr;
 }
 
-test('each alert fires after its time, not before, and not in a healthy group', () => {
+test('each alert fires after its configured duration, not earlier, and not in a healthy cluster', () => {
   assert.match(
     run('scripts/promtool.mjs', 'test', 'rules', 'monitoring/alerts-test.yml'),
     /SUCCESS/,
@@ -32,6 +32,6 @@ test('each alert fires after its time, not before, and not in a healthy group', 
   assert.deepEqual(names('alerts-test.yml', /alertname: (\w+)/g), alerts, 'each has a test');
 });
 
-test('the dashboards are what their table says', () => {
+test('the committed dashboards match the output of their generator', () => {
   run('scripts/dashboards.mjs', '--check');
 });

@@ -15,7 +15,7 @@ function received<M extends MethodName>(name: M, response: Sendable<Response<M>>
   return responseDeserialize(responseSerialize(response));
 }
 
-test('plans, verdicts and forecasts arrive at the command line as the agent has them', () => {
+test('plans, placement verdicts and forecasts round-trip through the admin wire encoding', () => {
   assert.deepEqual(planFromWire(received('runPlan', PLAN)), PLAN);
   const { verdicts } = received('explainVm', { verdicts: [VERDICT] });
   assert.deepEqual(verdicts.map(verdictFromWire), [VERDICT]);

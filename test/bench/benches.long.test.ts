@@ -27,7 +27,9 @@ const elsewhere: ReadonlySet<string> = new Set([
 /** Runs each benchmark at a small size to check that it still works. Speed is not checked. */
 describe('benchmarks', () => {
   for (const bench of [...benches.values()].filter(({ name }) => !elsewhere.has(name))) {
-    it(`${bench.name} runs and fills its document`, { timeout: 240_000 }, async () => {
+    it(`${bench.name} runs and returns a complete result document`, {
+      timeout: 240_000,
+    }, async () => {
       const lines: string[] = [];
       const document = await bench.run({
         quick: true,

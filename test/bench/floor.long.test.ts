@@ -3,7 +3,9 @@ import { test } from 'node:test';
 import { headlineBench } from '../../bench/headline/headline.ts';
 
 /** The benchmark itself compares each of the floor's copies with its source, and watches the guest. */
-test('every step of the floor migrates a VM intact', { timeout: 600_000 }, async () => {
+test('every step of the baseline (floor) benchmark migrates a VM intact', {
+  timeout: 600_000,
+}, async () => {
   const settings = new Map([
     ['cases', 'real-guest,private-ram,unencrypted'],
     ['peers', 'off'],

@@ -6,7 +6,7 @@ import { growthOf, RESOURCES } from '../../bench/endurance/growth.ts';
 const growth = (value: (at: number) => number): number =>
   growthOf(Array.from({ length: 100 }, (_, at) => value(at)));
 
-test('warm-up, garbage and a single step are no growth, and a leak below garbage is', () => {
+test('leak detection ignores warm-up, GC sawtooth and a single step, but finds steady growth under the sawtooth', () => {
   const shapes = [
     (at: number) => Math.min(at, 20),
     (at: number) => 100 * (at % 5),
@@ -16,7 +16,7 @@ test('warm-up, garbage and a single step are no growth, and a leak below garbage
   assert.deepEqual(shapes.map(growth), [0, 0, 0, 50]);
 });
 
-test('a planted leak of descriptors is found in a real process', (t) => {
+test('a deliberate file descriptor leak is detected in a real process', (t) => {
   const { read, allowance } = RESOURCES.find(({ name }) => name === 'descriptors') ?? assert.fail();
   const leak = (): number => {
     const descriptor = openSync(new URL(import.meta.url), 'r');

@@ -37,7 +37,7 @@ function moveOf(runningMs: number, downtimeMs = 100, agentBytes = 0): VmMove {
   return { ...times, ...bytes, timeline, loads, cpuMs, wholeCpuMs: cpuMs };
 }
 
-test("the sides take turns, a peer's fastest tuning counts, and a failure is repeated", async () => {
+test("benchmark contenders run in turns, a competitor's fastest tuning is used, and a failed run is repeated", async () => {
   const order: string[] = [];
   const candidate = (name: string, runningMs: number) => ({
     name,
@@ -61,7 +61,7 @@ test("the sides take turns, a peer's fastest tuning counts, and a failure is rep
   ]);
 });
 
-test('private RAM reports its worse half, and the misses of both', () => {
+test('the private RAM case reports the worse of its encrypted and unencrypted runs, and the missed targets of both', () => {
   const of = caseOf('private-ram', WORKLOAD);
   const keys = of.matches.flatMap(({ ours, peers }) => [
     ours,
@@ -83,7 +83,7 @@ test('private RAM reports its worse half, and the misses of both', () => {
   assert.deepEqual(missed, [1.5, 150, 10], 'time unencrypted; downtime and memory encrypted');
 });
 
-test('each case is judged against its first peer, and gives its costs per GB', () => {
+test('each benchmark case is judged against its first competitor, and reports its CPU cost per GB', () => {
   const summary = CASE_NAMES.map((name) => {
     const of = caseOf(name, { ...WORKLOAD, encryptions: ['on'] });
     const sides = of.matches
@@ -109,7 +109,7 @@ test('each case is judged against its first peer, and gives its costs per GB', (
   ]);
 });
 
-test('a missed time stays missed beside its floor, whose ratio is taken round by round', () => {
+test('the floor measurement does not change a missed time target, and its ratio is computed per round', () => {
   const of = caseOf('unencrypted', WORKLOAD);
   const [{ ours, peers } = assert.fail()] = of.matches;
   const runsOf = (side: Contender, times: readonly number[]): SideRuns => {
@@ -135,7 +135,7 @@ test('a missed time stays missed beside its floor, whose ratio is taken round by
   assert.doesNotMatch(downtime, /floor/);
 });
 
-test('four cases have a floor, with the costs of their own settings', () => {
+test('four benchmark cases have a floor measurement, each including the costs that its settings imply', () => {
   const costs = CASE_NAMES.flatMap((name) =>
     caseOf(name, { ...WORKLOAD, encryptions: ['on'] })
       .matches.flatMap(({ ours }) => floorsOf(ours, 'on'))
@@ -149,7 +149,7 @@ test('four cases have a floor, with the costs of their own settings', () => {
   ]);
 });
 
-test('a guest is made once for its ingredients, and a failed attempt leaves nothing', async (t) => {
+test('a benchmark VM is cached until its inputs change, and a failed build leaves no files', async (t) => {
   const cache = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
   t.after(() => rmSync(cache, { recursive: true }));
   process.env['XDG_CACHE_HOME'] = cache;

@@ -6,9 +6,9 @@ const MODULE = new URL('../../src/lab/interruption.js', import.meta.url);
 
 for (const [moment, cleanUp, work] of [
   ['makes the work fail', '', 'await interrupt(); throw new Error();'],
-  ['comes during the clean-up', 'await interrupt();', ''],
+  ['arrives during the cleanup', 'await interrupt();', ''],
 ]) {
-  test(`a clean-up runs once and to its end when a signal ${moment}`, () => {
+  test(`cleanup runs once and to completion when a signal ${moment}`, () => {
     const script = `
       import { cleanedUp } from ${JSON.stringify(MODULE)};
       const interrupt = async () => process.emit('SIGTERM');

@@ -33,14 +33,14 @@ function reportOf(samples: readonly number[], higherIsBetter = true): Report {
   };
 }
 
-test('every line of the report names a benchmark', () => {
+test('every entry of the report refers to an existing benchmark', () => {
   assert.deepEqual(
     entriesOf([]).filter(({ bench }) => !benches.has(bench)),
     [],
   );
 });
 
-test('a case is worse only beyond the tolerance and the spread of both runs', () => {
+test('a result counts as worse only if the change exceeds the tolerance and the spread of both runs', () => {
   const verdict = (samples: number[], higherIsBetter = true) =>
     compare(reportOf([98, 100, 102]), reportOf(samples, higherIsBetter)).changes[0]?.verdict;
   assert.equal(verdict([79, 80, 81]), 'worse');
@@ -50,7 +50,7 @@ test('a case is worse only beyond the tolerance and the spread of both runs', ()
   assert.equal(verdict([50]), 'unclear');
 });
 
-test('terminal and page both tell figure, peer, floor, target and change', () => {
+test('the text and HTML reports both show the result, competitor, floor, target and change', () => {
   const report = reportOf([79, 80, 81]);
   const comparison = compare({ ...reportOf([98, 100, 102]), quick: true }, report);
   const words = [
@@ -71,7 +71,7 @@ test('terminal and page both tell figure, peer, floor, target and change', () =>
   assert.ok(!reportHtml(report, null).includes('<b>one'));
 });
 
-test('a report is read back, and other files are refused', () => {
+test('a saved report is parsed back unchanged, and other files are refused', () => {
   const report = reportOf([1]);
   assert.deepEqual(parseReport(JSON.stringify(report), 'a'), report);
   assert.equal(parseOutput(JSON.stringify(report.sections[0]))?.results.length, 1);

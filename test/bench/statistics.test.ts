@@ -13,13 +13,13 @@ import {
 } from '../../bench/statistics.ts';
 
 describe('statistics', () => {
-  it('take the middle sample, or halve the two middle ones', () => {
+  it('the median is the middle sample, or the mean of the two middle samples', () => {
     assert.equal(median([9, 1, 5]), 5);
     assert.equal(median([4, 1, 3, 2]), 2.5);
     assert.throws(() => median([]));
   });
 
-  it('put the median between the extremes, whatever the order', () => {
+  it('the median lies between the minimum and the maximum, and does not depend on sample order', () => {
     fc.assert(
       fc.property(fc.array(fc.integer(), { minLength: 1 }), (samples) => {
         const { median: middle, min, max } = summarize(samples);
@@ -32,45 +32,45 @@ describe('statistics', () => {
     );
   });
 
-  it('take quantiles by nearest rank', () => {
+  it('quantiles use the nearest-rank method', () => {
     const hundred = Array.from({ length: 100 }, (_, index) => 100 - index);
     assert.equal(quantile(hundred, 0.99), 99);
     assert.equal(quantile(hundred, 1), 100);
     assert.equal(quantile([7], 0.5), 7);
   });
 
-  it('pair neighbours, so that a slow minute hits both sides', () => {
+  it('ratios are computed per pair of runs, so a slowdown of both runs cancels out', () => {
     const peer = pairwise('peer', [100, 10, 90], [50, 5, 45]);
     assert.deepEqual(peer.ratio, { samples: [2, 2, 2], median: 2 });
     assert.throws(() => pairwise('peer', [1, 2], [1]));
     assert.throws(() => pairwise('peer', [1], [0]), /not a ratio/);
   });
 
-  it('meet a target from its own side', () => {
+  it('a result below an at-least target or above an at-most target misses it', () => {
     assert.equal(atLeast('ratio', 0.95, 0.94).met, false);
     assert.equal(atLeast('ratio', 0.95, 0.95).met, true);
     assert.equal(atMost('downtime', 60, 61).met, false);
   });
 });
 
-describe('the floor', () => {
+describe('the check against the hardware limit (floor)', () => {
   const floor = { name: 'memcpy/2', value: 5e9 };
 
-  it('refuses a throughput that memory cannot carry', () => {
+  it('refuses a throughput above the memory bandwidth', () => {
     assert.throws(() => assertAboveFloor('tcp', [2e9, 6e9], true, floor), /beats its floor memcpy/);
     assertAboveFloor('tcp', [2e9, 5e9], true, floor);
   });
 
-  it('refuses a time shorter than the shortest possible', () => {
+  it('refuses a time below the shortest possible time', () => {
     assert.throws(() => assertAboveFloor('scan', [0.4], false, { name: 'syscall', value: 0.5 }));
   });
 
-  it('is itself a measurement', () => {
+  it('refuses a floor that is not a number', () => {
     assert.throws(() => assertAboveFloor('tcp', [1], true, { name: 'memcpy', value: Number.NaN }));
   });
 });
 
-describe('a case', () => {
+describe('a benchmark case', () => {
   const caseOf = (figure: () => number, order: string[] = []) =>
     measureCase({
       case: 'planted',
@@ -85,7 +85,7 @@ describe('a case', () => {
       onProgress: () => {},
     });
 
-  it('runs both sides in turns and leaves the warm-up out', async () => {
+  it('alternates between dwcp and its competitor, and excludes the warm-up run', async () => {
     const order: string[] = [];
     let runs = 0;
     const result = await caseOf(() => (runs++ === 0 ? 99 : 20), order);
@@ -95,7 +95,7 @@ describe('a case', () => {
     assert.equal(result.targets[0]?.met, true);
   });
 
-  it('fails whole when one planted run is impossible', async () => {
+  it('fails if any single run beats the hardware limit', async () => {
     let runs = 0;
     await assert.rejects(
       caseOf(() => (++runs === 3 ? 101 : 20)),
@@ -103,7 +103,7 @@ describe('a case', () => {
     );
   });
 
-  it('goes into a document that names machine and commit', () => {
+  it('is stored in a result document that names the machine and the commit', () => {
     const document = benchDocument('planted', []);
     assert.deepEqual(Object.keys(document), ['name', 'commit', 'machine', 'results']);
     assert.deepEqual(Object.keys(document.machine), ['cpu', 'cores', 'kernel', 'caches']);

@@ -15,7 +15,7 @@ function dwcp(...args: string[]) {
   return spawnSync(process.execPath, [BIN, ...args], { encoding: 'utf8', env });
 }
 
-test('wrong usage exits 2 and prints a coded error to stderr only', () => {
+test('a usage error exits with 2 and prints its error code to stderr only', () => {
   for (const args of [
     [],
     ['nope'],
@@ -36,7 +36,7 @@ test('wrong usage exits 2 and prints a coded error to stderr only', () => {
   }
 });
 
-test('wrong usage with --json also prints the error as one document', () => {
+test('a usage error with --json also prints the error as one JSON document', () => {
   const result = dwcp('nope', '--json');
   assert.equal(result.status, 2);
   const document = JSON.parse(result.stdout) as { error: { code: string; hint: string } };
@@ -92,7 +92,7 @@ test('-h prints the same as --help for every command', () => {
   assert.equal(dwcp('migrate', '-h').status, 0);
 });
 
-test('the help lists every command under a task', () => {
+test('the help lists every command under a task heading', () => {
   const help = helpFor(['--help']);
   assert.doesNotMatch(help, /^Commands:/m);
   assert.match(help, /^Set up a host:\n {2}doctor /m);
@@ -102,20 +102,20 @@ test('the help lists every command under a task', () => {
   }
 });
 
-test('cluster is an alias of group', () => {
+test('the cluster command is an alias of the group command', () => {
   assert.equal(helpFor(['cluster', 'add', '-h']), helpFor(['group', 'add', '-h']));
   const { status, stderr } = dwcp('cluster', 'list');
   assert.equal(status, 2);
   assert.match(stderr, /no client certificate/);
 });
 
-test('doctor looks at the data directory that it is told', () => {
+test('doctor checks the directory given with --data-dir', () => {
   const result = dwcp('doctor', '--json', '--data-dir', tmpdir());
   assert.equal(result.status, 0, result.stderr);
   assert.ok(result.stdout.includes(tmpdir()), result.stdout);
 });
 
-test('doctor reports what it tried, each missing thing with what gets it', () => {
+test('doctor reports its checks, with a fix for every finding that is not ok', () => {
   const result = dwcp('doctor', '--json');
   assert.equal(result.status, 0, result.stderr);
   const { findings } = JSON.parse(result.stdout) as {
@@ -164,7 +164,7 @@ test('keys are issued, revoked by name or by serial number, and the CRL is renew
   }
 });
 
-test('a reader that has seen enough ends a command quietly', () => {
+test('a command exits quietly with 0 when its output pipe is closed early', () => {
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
   const run = `"${process.execPath}" "${BIN}" sim run register --seeds 1..3 --json; echo "exit $?" >&2`;
   const { stdout, stderr } = spawnSync('sh', ['-c', `{ ${run}; } | head -1`], {

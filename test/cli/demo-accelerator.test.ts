@@ -15,7 +15,7 @@ async function chosen(machine: keyof typeof MACHINES, wish: Partial<RequestedAcc
   return `${system} under ${accel}: ${accelReason}`;
 }
 
-test('the demo takes KVM where it works, and says why it falls back', async () => {
+test('the demo uses KVM where it works, and gives the reason when it falls back', async () => {
   for (const accel of ['auto', 'kvm'] as const) {
     assert.equal(await chosen('hardware', { accel, disk: true }), 'linux under kvm: null');
     assert.match(await chosen('paravirtual', { accel }), /^firmware under kvm: Linux .*it hangs/);
@@ -24,13 +24,13 @@ test('the demo takes KVM where it works, and says why it falls back', async () =
   assert.equal(await chosen('hardware', { accel: 'tcg' }), 'linux under tcg: null');
 });
 
-test('auto emulates Linux for a demo that the firmware guest cannot show', async () => {
+test('--accel auto emulates Linux if the demo needs Linux and Linux does not boot under KVM', async () => {
   for (const wish of [{ disk: true }, { prefersLinux: true }]) {
     assert.match(await chosen('paravirtual', wish), /^linux under tcg: Linux does not boot/);
   }
 });
 
-test('--accel kvm never emulates', async () => {
+test('--accel kvm never falls back to emulation', async () => {
   const code = 'ERR_DWCP_UNSUPPORTED';
   await assert.rejects(chosen('none', { accel: 'kvm' }), { code, hint: /--accel tcg/ });
   await assert.rejects(chosen('paravirtual', { accel: 'kvm', disk: true }), {
@@ -41,7 +41,7 @@ test('--accel kvm never emulates', async () => {
   assert.match(await chosen('paravirtual', wish), /^firmware under kvm/);
 });
 
-test("a trial of KVM ends when the guest counts, or quotes QEMU's complaint", async () => {
+test("the KVM probe succeeds when the guest prints its first tick, and otherwise returns QEMU's error", async () => {
   const qemu = (script: string) => ({ binary: 'sh', args: ['-c', script, 'qemu'], env: {} });
   assert.equal(await whyNoKvm(qemu('echo tick 00000001; exec sleep 600')), null);
   const refusal = 'echo "qemu: warning: old" >&2; echo "Could not access KVM" >&2; exit 1';

@@ -67,7 +67,7 @@ function clusterOf({
 
 // The scenario sleeps for whole seconds, and each test has a fake cluster of its own.
 describe('the demo scenario', { concurrency: true }, () => {
-  test('the document has exactly the keys that people script against', async () => {
+  test('the JSON result has exactly the keys that scripts depend on', async () => {
     const document = await runDemo(clusterOf(), OPTIONS);
     assert.deepEqual(document, {
       guest: 'memory',
@@ -128,7 +128,7 @@ describe('the demo scenario', { concurrency: true }, () => {
     });
   });
 
-  test('the guest is started once all agents know a leader, however late they answer', async () => {
+  test("the VM is started only after all agents know a leader, even if an agent's status call times out", async () => {
     const cluster = clusterOf();
     const [a, c] = [cluster.clients.get('a'), cluster.clients.get('c')];
     assert.ok(a && c);
@@ -148,26 +148,26 @@ describe('the demo scenario', { concurrency: true }, () => {
     assert.equal((await runDemo(cluster, OPTIONS)).verified, true);
   });
 
-  test('a guest that runs on two hosts fails the demo', async () => {
+  test('a VM that runs on two hosts fails the demo', async () => {
     await assert.rejects(
       runDemo(clusterOf({ keep: true }), OPTIONS),
       (error) => error instanceof DwcpError && /but runs on: a, b/.test(error.message),
     );
   });
 
-  test('a guest that stands still after its move fails the demo', async () => {
+  test('a VM that makes no progress after its migration fails the demo', async () => {
     await assert.rejects(
       runDemo(clusterOf({ freeze: true }), OPTIONS),
       (error) => error instanceof DwcpError && error.code === 'ERR_DWCP_GUEST_FAILED',
     );
   });
 
-  test('a move that was not verified is never called verified', async () => {
+  test('an unverified migration is never reported as verified', async () => {
     const document = await runDemo(clusterOf({ verified: null }), OPTIONS);
     assert.deepEqual([document.verified, document.postcopy], [false, true]);
   });
 
-  test('a guest that runs where the log does not say fails the demo', async () => {
+  test('a VM that runs on a host other than its logged owner fails the demo', async () => {
     await assert.rejects(
       runDemo(clusterOf({ log: 'a' }), OPTIONS),
       (error) =>

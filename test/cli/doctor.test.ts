@@ -136,7 +136,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /echo tsc > /,
   ],
   [
-    'few descriptors',
+    'a low limit on open files',
     { files: { '/proc/self/limits': 'Max open files   1024  1024 files' } },
     'open files',
     'warn',
@@ -144,7 +144,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /ulimit -n 4096/,
   ],
   [
-    'a freezer that refuses',
+    'an unusable cgroup freezer',
     { tryFreezer: () => 'EROFS' },
     'cgroup v2 freezer',
     'warn',
@@ -152,7 +152,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /Delegate=yes/,
   ],
   [
-    'a systemd that makes no scope',
+    'a systemd that cannot create a scope',
     { folders: { '/run/systemd': ['system'] }, run: () => ({ ...OFF, errors: 'No bus' }) },
     'cgroup v2 freezer',
     'warn',
@@ -200,7 +200,14 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /runs Linux 6\.1\.0-56, and copying .* \(the direct path\) needs 6\.7/,
     /Boot Linux 6\.7/,
   ],
-  ['a scan that loses writes', refusing('EIO'), 'dirty tracking', 'warn', /rehash/, /Report/],
+  [
+    'a dirty page scan that loses writes',
+    refusing('EIO'),
+    'dirty tracking',
+    'warn',
+    /rehash/,
+    /Report/,
+  ],
   [
     'little memory',
     { files: { '/proc/meminfo': 'MemTotal: 2097152 kB\nMemAvailable: 524288 kB' } },
@@ -210,7 +217,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /--size 64MiB/,
   ],
   [
-    'small pages only',
+    'unavailable huge pages',
     {
       files: { '/sys/kernel/mm/transparent_hugepage/shmem_enabled': 'always [never]' },
       tryHugeTmpfs: () => 'fsopen: not permitted',
@@ -220,7 +227,14 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /4 KiB pages.*fsopen: not permitted; shared memory never/,
     /CAP_SYS_ADMIN, or: echo advise > /,
   ],
-  ['pinning refused', { isRoot: false }, 'locked memory', 'warn', /8\.0 MiB/, /ulimit -l/],
+  [
+    'a low limit on locked memory',
+    { isRoot: false },
+    'locked memory',
+    'warn',
+    /8\.0 MiB/,
+    /ulimit -l/,
+  ],
   [
     'a data directory that cannot be written',
     { access: (path) => (path.startsWith('/var') ? 'denied' : 'usable') },
@@ -297,7 +311,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /^apt-get install libibverbs1$/,
   ],
   [
-    'a build without the headers',
+    'a build without RDMA support',
     {
       ...WITHOUT_RDMA,
       ...withoutLibrary('built without RDMA: apt-get install libibverbs-dev, and rebuild it'),
@@ -315,9 +329,16 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /without an address/,
     /ip address add/,
   ],
-  ['no RDMA and no modules', WITHOUT_RDMA, 'RDMA devices', 'missing', /TCP/, /CONFIG_INFINIBAND/],
   [
-    'no RDMA but modules',
+    'a missing RDMA device without kernel modules',
+    WITHOUT_RDMA,
+    'RDMA devices',
+    'missing',
+    /TCP/,
+    /CONFIG_INFINIBAND/,
+  ],
+  [
+    'a missing RDMA device with kernel modules',
     {
       folders: { ...WITHOUT_RDMA.folders, '/lib/modules/6.12.1': ['kernel'] },
     },
@@ -328,7 +349,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   ['no /dev/kvm', { access: absent('/dev/kvm') }, 'kvm', 'missing', /TCG/, /modprobe kvm/],
   [
-    'a /dev/kvm of others',
+    'an inaccessible /dev/kvm',
     { access: (path) => (path === '/dev/kvm' ? 'denied' : 'usable') },
     'kvm',
     'missing',
@@ -336,7 +357,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /usermod/,
   ],
   [
-    'a KVM that makes no CPU',
+    'a KVM that cannot create a virtual CPU',
     { kvm: { ...OFF, errors: 'qemu: error: failed to set MSR 0x10a\naborted' } },
     'kvm',
     'warn',
@@ -344,7 +365,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /nested/,
   ],
   [
-    'a QEMU that quietly emulates',
+    'a QEMU that silently falls back to emulation',
     { kvm: { ...TRIED_KVM, output: '{"return": {"enabled": false, "present": true}}' } },
     'kvm',
     'warn',
@@ -365,7 +386,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
 ];
 
 for (const [machine, differences, name, status, value, fix] of CASES) {
-  test(`the doctor tells of ${machine} and what to do`, () => {
+  test(`doctor reports ${machine} and suggests a fix`, () => {
     const finding = diagnose(differences).get(name);
     assert.equal(finding?.status, status);
     assert.match(finding.value, value);
@@ -373,17 +394,17 @@ for (const [machine, differences, name, status, value, fix] of CASES) {
   });
 }
 
-test('a good machine gets no advice', () => {
+test('doctor suggests no fixes on a healthy machine', () => {
   for (const finding of diagnose({}).values()) {
     assert.deepEqual([finding.name, finding.status, finding.fix], [finding.name, 'ok', null]);
   }
 });
 
-test('QEMU 7.2 under a KVM that works gets no warning', () => {
+test('QEMU 7.2 gets no warning if KVM works', () => {
   assert.equal(diagnose({ qemu: { ...QEMU, version: '7.2.13' } }).get('qemu')?.status, 'ok');
 });
 
-test('KVM is tried with the QEMU that was found, its arguments and its environment', () => {
+test('KVM is probed with the detected QEMU binary, arguments and environment', () => {
   const tried: Program[] = [];
   diagnose({ programs: (program) => tried.push(program) });
   const trial = tried.find((program) => program.command === QEMU.binary);
@@ -392,20 +413,20 @@ test('KVM is tried with the QEMU that was found, its arguments and its environme
   assert.deepEqual(trial.environment, QEMU.env);
 });
 
-test('only what dwcp cannot do without makes the report fail', () => {
+test('the report fails for a missing hard requirement, but not for missing optional features', () => {
   const bare = { qemu: null, ...refusing('ENOSYS'), access: () => 'denied' as const };
   assert.equal(examine(fakeHost(bare), { dataDir: '/x' }).ok, true);
   assert.equal(examine(fakeHost({ nodeVersion: 'v18.0.0' }), { dataDir: '/x' }).ok, false);
 });
 
-test('the text has a line per finding and an arrow before each piece of advice', () => {
+test('the text report has one line per finding and an arrow before each fix', () => {
   const report = examine(fakeHost(refusing('ENOSYS')), { dataDir: '/x' });
   const lines = formatReport(report).split('\n');
   assert.equal(lines.length, report.findings.length + 1);
   assert.match(lines.find((line) => line.includes('->')) ?? '', /-> Boot a kernel/);
 });
 
-test('on this machine the doctor and the kernel agree about dirty tracking', () => {
+test("on this machine, doctor's dirty tracking result matches what the kernel supports", () => {
   const host = thisHost();
   let tracks = true;
   try {
@@ -419,7 +440,7 @@ test('on this machine the doctor and the kernel agree about dirty tracking', () 
   assert.equal(finding?.status, tracks ? 'ok' : 'warn');
 });
 
-test('on a new kernel no failure of the tracking is blamed on its version', () => {
+test('on Linux 6.7 or newer, a dirty tracking failure is never blamed on the kernel version', () => {
   for (const kernelRelease of ['6.7-rc1', '6.12.1', '7.3.0']) {
     for (const errno of ['ENOTSUP', 'EINVAL', 'ENOTTY', 'ENOSYS', 'EPERM', 'EIO']) {
       const refused = refusing(errno, ['pagemap-scan', 'soft-dirty', 'outside']);

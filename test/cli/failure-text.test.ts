@@ -3,14 +3,14 @@ import { test } from 'node:test';
 import { describeFailure } from '../../src/cli/output.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
-test('an error without a hint gets the next step of its code', () => {
+test('an error without a hint is printed with the default hint for its code', () => {
   assert.equal(
     describeFailure(new DwcpError('ERR_DWCP_TIMEOUT', 'no answer'), null),
     'error ERR_DWCP_TIMEOUT: no answer\n  Check "dwcp status" before you repeat the command.\n',
   );
 });
 
-test("the command's VM is named once, and not for wrong usage", () => {
+test("an error message names the command's VM exactly once, except for usage errors", () => {
   const cases = [
     ['ERR_DWCP_QMP', 'QEMU refused', 'VM "vm1": QEMU refused'],
     ['ERR_DWCP_QMP', 'QEMU of "vm1" refused', 'QEMU of "vm1" refused'],

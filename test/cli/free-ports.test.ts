@@ -6,7 +6,7 @@ import { freePorts } from '../../src/lab/free-ports.ts';
 /** Two random sets of this size would have about eleven ports in common. */
 const COUNT = 490;
 
-test('another process gets no port that was handed out and is not listened on yet', async () => {
+test('a port that was allocated but is not yet bound is not allocated to another process', async () => {
   const ours = await freePorts(COUNT);
   const module = new URL('../../src/lab/free-ports.js', import.meta.url);
   const program = `import('${module}').then((m) => m.freePorts(${COUNT})).then(JSON.stringify).then(console.log)`;

@@ -23,7 +23,7 @@ test('progress shows rates while memory is being copied', () => {
   );
 });
 
-test('later steps have plain names and no stale rates', () => {
+test('the phases after pre-copy are shown with plain names and without stale rates', () => {
   const phases = ['stopAndCopy', 'committing', 'completed'] as const;
   assert.deepEqual(
     phases.map((phase) => describeProgress({ ...copying, phase })),

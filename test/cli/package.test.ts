@@ -16,12 +16,12 @@ test('the addon and the helper programs need no more than glibc 2.34', () => {
   assert.deepEqual(unmetNeeds(names.map((name) => join(directory, name))), []);
 });
 
-test("the check finds the newer glibc that this system's libgcc needs, and bash's libtinfo", () => {
+test('the dependency check detects the newer glibc that libgcc needs and the libtinfo that bash needs', () => {
   const libgcc = execFileSync('g++', ['-print-file-name=libgcc_s.so.1'], { encoding: 'utf8' });
   assert.match(String(unmetNeeds([libgcc.trim(), '/bin/bash'])), /GLIBC_2\.35.*needs libtinfo/);
 });
 
-test('a removal is refused if VMs depend on this host or on its vote', () => {
+test('package removal is refused if VMs run on this host or depend on its vote for a quorum', () => {
   const isAllowed = (localVms: string[], vms: string[], links: boolean[]): boolean => {
     const members = [null, ...links].map((connected, at) => ({
       host: `h${at}`,

@@ -15,13 +15,13 @@ const FILES = { node: process.execPath, program: '/opt/dwcp/bin/dwcp.js' };
 const NOBODY = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
 const hasAnalyzer = spawnSync('systemd-analyze', ['--version'], NOBODY).status === 0;
 
-test('the unit ends the agent alone, and names files as systemd reads them', () => {
+test('the systemd unit kills only the agent process, and escapes special characters in paths', () => {
   const unit = systemdUnit({ ...FILES, config: '/etc/my "100%" $hosts/agent.yaml' });
   assert.match(unit, /^KillMode=process$/m);
   assert.match(unit, /--config "\/etc\/my \\"100%%\\" \$\$hosts\/agent\.yaml"$/m);
 });
 
-test('systemd finds nothing wrong with the unit, also with the drop-in of an embedder', {
+test('systemd-analyze accepts the unit, also with the documented drop-in for embedding programs', {
   skip: !hasAnalyzer && 'no systemd-analyze',
 }, () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-unit-'));
@@ -48,7 +48,7 @@ test('systemd finds nothing wrong with the unit, also with the drop-in of an emb
   }
 });
 
-test('only a fault that no restart can fix keeps systemd from restarting the agent', () => {
+test('only an error that a restart cannot fix keeps systemd from restarting the agent', () => {
   process.env['NOTIFY_SOCKET'] = join(tmpdir(), `dwcp-no-socket-${process.pid}`);
   const manager = ServiceManager.take() ?? assert.fail();
   assert.equal(process.env['NOTIFY_SOCKET'], undefined);

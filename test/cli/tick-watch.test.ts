@@ -26,7 +26,7 @@ async function watched(name: string, source: string, target: string): Promise<Ti
 
 const tick = (count: number) => `tick ${count.toString(16).padStart(8, '0')} 123\r\n`;
 
-test('a line that the move cut in two is one line', async () => {
+test('a serial output line split between the source and the destination is read as one line', async () => {
   const cut = tick(3);
   const watch = await watched('whole', tick(1) + tick(2) + cut.slice(0, 7), cut.slice(7) + tick(4));
   assert.deepEqual([watch.report().operations, watch.fault], [4, null]);
@@ -35,12 +35,12 @@ test('a line that the move cut in two is one line', async () => {
 });
 
 for (const [what, target, fault] of [
-  ['a missing count', tick(4), /after 2 came 4/],
-  ['a repeated count', tick(2) + tick(3), /after 2 came 2/],
-  ['a line that lost its middle', `tick 0000${tick(4)}`, /said "tick 0000tick/],
-  ['memory that is not what was written', `BAD page 7\r\n${tick(3)}`, /BAD page 7/],
+  ['a skipped counter value', tick(4), /after 2 came 4/],
+  ['a repeated counter value', tick(2) + tick(3), /after 2 came 2/],
+  ['a garbled line', `tick 0000${tick(4)}`, /said "tick 0000tick/],
+  ['a report of corrupt memory', `BAD page 7\r\n${tick(3)}`, /BAD page 7/],
 ] as const) {
-  test(`${what} breaks the invariant`, async () => {
+  test(`${what} in the guest's serial output is reported as a fault`, async () => {
     const watch = await watched(what, tick(1) + tick(2), target);
     assert.equal(watch.report().invariantHeld, false);
     assert.match(watch.fault ?? '', fault);

@@ -6,7 +6,7 @@ import { until } from '../util/until.ts';
 import { Group } from './group.ts';
 import { releaseProgram } from './release.ts';
 
-test('a message to a host of 35eca741 is refused by name, until that host is upgraded', async (context) => {
+test('an actor message to a host on release 35eca741 fails with an error naming the host, until it is upgraded', async (context) => {
   const program = releaseProgram('35eca741');
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.onSaved('group.tar.gz');

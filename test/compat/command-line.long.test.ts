@@ -128,7 +128,7 @@ function assertFailed({ status, stderr, documents }: Reply, code: string, wanted
   assert.ok(stderr.includes(`error ${code}: `), stderr);
 }
 
-test('status, vm list and migrations print the documents that they did', async () => {
+test('status and vm list keep the JSON format of the earlier release', async () => {
   // The leader is null during an election.
   const status = await until(async () => {
     const reply = await group.ask('host-a', 'status');
@@ -139,7 +139,7 @@ test('status, vm list and migrations print the documents that they did', async (
   assertDone(await group.ask('host-a', 'vm', 'list'), [{ ...GUEST, owner: OWNER, error: null }]);
 });
 
-test('migrate takes all its words, and prints progress and then the receipt', async () => {
+test("migrate accepts the earlier release's flags, and prints progress and then the receipt", async () => {
   const reply = await group.ask(
     ...(['host-a', 'migrate', 'vm', '--to', 'host-b', '--max-downtime', '3000'] as const),
     ...['--max-downtime-ceiling', '4000', '--throttle', '0', '--max-bandwidth', '400MiB/s'],
@@ -151,7 +151,7 @@ test('migrate takes all its words, and prints progress and then the receipt', as
   assertDone(await group.ask('host-b', 'migrations'), [listed]);
 });
 
-test('a running move is limited and cancelled, and its migrate ends with the code for that', async () => {
+test('a running migration can be limited and cancelled, and migrate then fails with ERR_DWCP_CANCELLED', async () => {
   await group.guest('host-a', 'slow', { memoryBytes: 64 * 2 ** 20 });
   const args = ['migrate', 'slow', '--to', 'host-c', '--max-bandwidth', '1MiB/s'] as const;
   const moving = group.ask('host-a', ...args);
@@ -168,7 +168,7 @@ test('a running move is limited and cancelled, and its migrate ends with the cod
   assertFailed(await moving, 'ERR_DWCP_CANCELLED');
 });
 
-test('links are pinned, freed and limited', async () => {
+test('the mode and limit commands force a link mode, restore auto mode and set a bandwidth limit', async () => {
   const answers = [
     await group.ask('host-a', 'mode', 'host-c', '--force', 'hybrid'),
     await group.ask('host-a', 'mode', 'host-b', '--auto'),
@@ -198,7 +198,7 @@ test('failures keep their codes and exit statuses', async () => {
   for (const [reply, code, status] of asked) assertFailed(await reply, code, status);
 });
 
-test('a client made of the old admin.proto looks, moves a guest and reads the code of an error', async (context) => {
+test('a client built from the old admin.proto reads the status, migrates a VM and reads an error code', async (context) => {
   const admin = group.admin('host-b');
   context.after(() => admin.close());
   assertLike(await admin.ask('Status'), { node: '', control_port: 0, group: { voters: [''] } });
@@ -212,7 +212,7 @@ test('a client made of the old admin.proto looks, moves a guest and reads the co
   });
 });
 
-test('the routes for scrapers answer with the series that alerts name', async () => {
+test('/health keeps its format, and /metrics keeps the series that alerts use', async () => {
   const at = `http://127.0.0.1:${group.port('host-a', 'metrics')}`;
   const health = await (await fetch(`${at}/health`)).json();
   assertLike(health, { ok: true, node: '', guests: 0, peers: { 'host-b': true, 'host-c': true } });
@@ -228,7 +228,7 @@ test('the routes for scrapers answer with the series that alerts name', async ()
   );
 });
 
-test('an agent reads its certificates on SIGHUP, and ends with 0 without its guests', async () => {
+test('an agent survives SIGHUP, and exits with 0 on stop while its VMs keep running', async () => {
   group.signal('host-c', 'SIGHUP');
   const guests = async () => (await group.ask('host-c', 'vm', 'list')).documents[0];
   const running = (await guests()) as readonly { readonly name: string; readonly pid: number }[];
@@ -248,7 +248,7 @@ test('an agent reads its certificates on SIGHUP, and ends with 0 without its gue
   assertLike(await guests(), [{ name: 'vm', pid: running[0]?.pid ?? 0 }]);
 });
 
-test('a host takes the VM of another one that is gone, on an operator’s word', async () => {
+test('vm claim --host-is-fenced takes over the VM of a stopped host', async () => {
   await group.stop('host-a');
   const claimed = await until(async () => {
     const reply = await group.ask('host-b', 'vm', 'claim', 'slow', '--host-is-fenced');

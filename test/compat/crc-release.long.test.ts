@@ -23,7 +23,7 @@ for (const { vm, args, hasDisk, there, back } of [
   { vm: 'shared RAM and a disk', args: NOISY, hasDisk: true, there: 'stream', back: 'direct' },
   { vm: 'private RAM and a disk', args: PRIVATE, hasDisk: true, there: 'stream', back: 'stream' },
 ]) {
-  test(`a VM with ${vm} migrates from 35eca741 and back, and the receipt names the CRC`, async (context) => {
+  test(`a VM with ${vm} migrates from release 35eca741 and back, and is verified by CRC-32C`, async (context) => {
     const program = releaseProgram('35eca741');
     if (typeof program !== 'string') return context.skip(program.whyNot);
     // In internet mode the link encodes pages, so they are sent as deltas and copies, and staged if

@@ -9,7 +9,7 @@ const OLD_HOSTS = ['host-a', 'host-b'] as const;
 const PATIENT = { timeoutMs: 120_000 };
 
 for (const release of ['3fe6deb', '35eca741']) {
-  test(`documents are refused until the last host of ${release} is upgraded`, async (context) => {
+  test(`the documents API is refused until the last host on release ${release} is upgraded`, async (context) => {
     const program = releaseProgram(release);
     if (typeof program !== 'string') return context.skip(program.whyNot);
     const group = await Group.onSaved('group.tar.gz');

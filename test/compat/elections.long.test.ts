@@ -9,7 +9,7 @@ import { releaseProgram } from './release.ts';
 const OLD_HOSTS = ['host-a', 'host-b'] as const;
 const PATIENT = { timeoutMs: 120_000 };
 
-test('an election waits for the last host of 5b17db69, which cannot return after it', async (context) => {
+test('elect waits until the last host on release 5b17db69 is upgraded, and a downgrade is then refused', async (context) => {
   const program = releaseProgram('5b17db69');
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.onSaved('group.tar.gz');

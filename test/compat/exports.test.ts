@@ -21,7 +21,7 @@ const EXPORTS = {
 } as const;
 
 for (const [name, wanted] of Object.entries(EXPORTS)) {
-  test(`${name} exports what it did`, async () => {
+  test(`${name} still has all exports of the earlier release`, async () => {
     const module = (await import(name)) as Record<string, unknown>;
     assert.deepEqual(
       wanted.filter((each) => module[each] === undefined),
@@ -30,7 +30,7 @@ for (const [name, wanted] of Object.entries(EXPORTS)) {
   });
 }
 
-test('a group of one commits what it is given, as the page on embedding shows', async () => {
+test("a single-node Raft cluster commits a proposal, as in the earlier release's embedding example", async () => {
   const { createRaft, founder } = await import('dwcp/raft');
   type Input = Parameters<ReturnType<typeof createRaft>['step']>[0];
   const raft = createRaft({ id: 1, restored: founder([1]), random: { below: () => 0 } });

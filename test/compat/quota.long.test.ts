@@ -8,7 +8,7 @@ import { until } from '../util/until.ts';
 import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';
 
-test('a cluster keeps the quota of 5b17db69 until its last host is upgraded', async (context) => {
+test('a cluster keeps the VM definition quota of release 5b17db69 until its last host is upgraded', async (context) => {
   const program = releaseProgram('5b17db69');
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.fresh();

@@ -14,7 +14,7 @@ import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';
 import { assertLike } from './shape.ts';
 
-test('guests move from the release to this checkout, and back', async (context) => {
+test("a VM migrates from the earlier release to this version and back, and survives its host's upgrade", async (context) => {
   const program = releaseProgram();
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.onSaved('group.tar.gz');
@@ -51,7 +51,7 @@ test('guests move from the release to this checkout, and back', async (context) 
   assert.deepEqual([same?.['name'], same?.['pid']], ['vm', vm?.['pid']]);
 });
 
-test("a QEMU guest moves from the release to this checkout and back, within QEMU's stream", async (context) => {
+test("a QEMU VM migrates from the earlier release to this version and back, over QEMU's migration stream", async (context) => {
   const program = releaseProgram();
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.onSaved('group.tar.gz', { qemu });
@@ -82,7 +82,7 @@ test("a QEMU guest moves from the release to this checkout and back, within QEMU
   assert.match(String(back['memoryReason']), /its release is older|direct-memory is off/);
 });
 
-test('a cluster of 35eca741 is upgraded host by host under running VMs, and cannot go back', async (context) => {
+test('a cluster on release 35eca741 is upgraded host by host while VMs run, and a downgrade is then refused', async (context) => {
   const program = releaseProgram('35eca741');
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.fresh();

@@ -34,7 +34,7 @@ function told({ owners }: Status): readonly VmOwner[] {
   return owners.filter(({ vm }) => !vm.startsWith('last-'));
 }
 
-test('three hosts of the release are one group again, with every owner and epoch', async (context) => {
+test("three hosts started on an earlier release's data directories form a cluster with the same owners and epochs", async (context) => {
   const saved = JSON.parse(
     readFileSync(new URL('../../../test/compat/saved/group.json', import.meta.url), 'utf8'),
   ) as Saved;

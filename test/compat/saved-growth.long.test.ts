@@ -6,7 +6,7 @@ import { startNode } from '../../src/index.ts';
 import { until } from '../util/until.ts';
 import { Group, HOSTS } from './group.ts';
 
-test('the group in the data directories of the release grows', async (context) => {
+test("a cluster started on an earlier release's data directories admits a new host as a voter", async (context) => {
   const group = await Group.onSaved('group.tar.gz');
   context.after(() => group.close());
   await Promise.all(HOSTS.map((host) => group.start(host)));

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { Group } from './group.ts';
 import { releaseProgram } from './release.ts';
 
-test('a stream to a host of 35eca741 is refused as soon as the link is up', async (context) => {
+test('opening a stream to a host on release 35eca741 fails as soon as the link is up', async (context) => {
   const program = releaseProgram('35eca741');
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.onSaved('group.tar.gz');

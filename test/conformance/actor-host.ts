@@ -58,7 +58,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
     });
 
   describe(name, () => {
-    on('an actor that stops is shown the messages that it did not read', async (arm) => {
+    on('a stopping actor receives its unread messages in onUnread', async (arm) => {
       const unread: number[] = [];
       const ref = arm.host.spawn<null, number>({
         name: 'subject',
@@ -92,7 +92,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
     );
 
     on(
-      'messages of one sender arrive in order, and state flows from one to the next',
+      'messages from one sender arrive in order, and each sees the state returned for the previous one',
       async (arm) => {
         const seen: number[] = [];
         const ref = arm.host.spawn<number, number>({
@@ -114,7 +114,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
       },
     );
 
-    on('effects run after the state was stored, in the order asked for', async (arm) => {
+    on('effects run after the behaviour has returned, in the order requested', async (arm) => {
       const log: string[] = [];
       const ref = arm.host.spawn<string, string>({
         name: 'subject',
@@ -140,7 +140,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
       ]);
     });
 
-    on('a returned promise is an assertion failure and stops the actor', async (arm) => {
+    on('a behaviour that returns a promise fails an assertion and stops the actor', async (arm) => {
       const behavior = (async () => null) as unknown as Behavior<null, string>;
       const ref = arm.host.spawn<null, string>({
         name: 'async',
@@ -154,49 +154,55 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
       assert.equal(ref.tell('again'), 'dead');
     });
 
-    on('a full mailbox answers full and loses only that message, counted', async (arm) => {
-      const seen: number[] = [];
-      const ref = spawn<number>(arm, (message) => seen.push(message), { mailboxLimit: 2 });
-      assert.deepEqual(
-        [1, 2, 3].map((message) => ref.tell(message)),
-        ['accepted', 'accepted', 'full'],
-      );
-      await arm.settle();
-      assert.deepEqual(seen, [1, 2]);
-      assert.equal(ref.tell(4), 'accepted');
-      await arm.settle();
-      assert.deepEqual(seen, [1, 2, 4]);
-      assert.deepEqual(
-        arm.deadLetters.map(({ message, reason }) => [message, reason]),
-        [[3, 'full']],
-      );
-    });
+    on(
+      'a tell to a full mailbox returns full, and only that message becomes a dead letter',
+      async (arm) => {
+        const seen: number[] = [];
+        const ref = spawn<number>(arm, (message) => seen.push(message), { mailboxLimit: 2 });
+        assert.deepEqual(
+          [1, 2, 3].map((message) => ref.tell(message)),
+          ['accepted', 'accepted', 'full'],
+        );
+        await arm.settle();
+        assert.deepEqual(seen, [1, 2]);
+        assert.equal(ref.tell(4), 'accepted');
+        await arm.settle();
+        assert.deepEqual(seen, [1, 2, 4]);
+        assert.deepEqual(
+          arm.deadLetters.map(({ message, reason }) => [message, reason]),
+          [[3, 'full']],
+        );
+      },
+    );
 
-    on('completions, timers and terminated are never refused, however full it is', async (arm) => {
-      const seen: unknown[] = [];
-      let complete: Completion<string> | null = null;
-      const child: ActorRef<string> = spawn<string>(arm, () => {}, { name: 'watched' });
-      const ref = spawn<unknown>(
-        arm,
-        (message, context) => {
-          seen.push(message);
-          if (message !== 'start') return;
-          complete = context.completion((outcome) => outcome);
-          context.setTimer('t', 5, 'timer');
-          context.watch(child, ({ reason }) => reason);
-        },
-        { mailboxLimit: 1 },
-      );
-      ref.tell('start');
-      await arm.settle();
-      assert.equal(ref.tell('filler'), 'accepted');
-      assert.equal(ref.tell('too much'), 'full');
-      (complete as Completion<string> | null)?.(succeeded('answer'));
-      arm.clock.advance(5);
-      arm.host.stop(child);
-      await arm.settle();
-      assert.deepEqual(seen, ['start', 'filler', succeeded('answer'), 'timer', 'stopped']);
-    });
+    on(
+      'completions, timers and termination notices are delivered even to a full mailbox',
+      async (arm) => {
+        const seen: unknown[] = [];
+        let complete: Completion<string> | null = null;
+        const child: ActorRef<string> = spawn<string>(arm, () => {}, { name: 'watched' });
+        const ref = spawn<unknown>(
+          arm,
+          (message, context) => {
+            seen.push(message);
+            if (message !== 'start') return;
+            complete = context.completion((outcome) => outcome);
+            context.setTimer('t', 5, 'timer');
+            context.watch(child, ({ reason }) => reason);
+          },
+          { mailboxLimit: 1 },
+        );
+        ref.tell('start');
+        await arm.settle();
+        assert.equal(ref.tell('filler'), 'accepted');
+        assert.equal(ref.tell('too much'), 'full');
+        (complete as Completion<string> | null)?.(succeeded('answer'));
+        arm.clock.advance(5);
+        arm.host.stop(child);
+        await arm.settle();
+        assert.deepEqual(seen, ['start', 'filler', succeeded('answer'), 'timer', 'stopped']);
+      },
+    );
 
     on('a completion called twice is an assertion failure', async (arm) => {
       const completions: Completion<number>[] = [];
@@ -210,7 +216,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
     });
 
     on(
-      'messages, completions and timers of an earlier incarnation never reach a namesake',
+      'messages, completions and timers of a stopped actor never reach a new actor with the same name',
       async (arm) => {
         const seen: unknown[] = [];
         const completions: Completion<number>[] = [];
@@ -268,97 +274,100 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
       assert.deepEqual(seen, ['arm', 'cancel', 'b replaced']);
     });
 
+    on('an exception stops the actor without a restart, and notifies its watchers', async (arm) => {
+      const seen: unknown[] = [];
+      let starts = 0;
+      const faulty = arm.host.spawn<number, string>({
+        name: 'faulty',
+        mailboxLimit: 10,
+        initialState: () => {
+          starts += 1;
+          return 0;
+        },
+        behavior: () => {
+          throw new Error('broken');
+        },
+      });
+      const watcher = spawn<Terminated | 'watch'>(
+        arm,
+        (message, context) => {
+          if (message === 'watch') context.watch(faulty, (terminated) => terminated);
+          else seen.push(message);
+        },
+        { name: 'watcher' },
+      );
+      watcher.tell('watch');
+      await arm.settle();
+      faulty.tell('go');
+      faulty.tell('never handled');
+      await arm.settle();
+      const { path, incarnation } = faulty;
+      assert.deepEqual(seen, [{ path, incarnation, reason: 'crashed' }]);
+      assert.equal(starts, 1);
+      assert.equal(arm.fatals.length, 0);
+      assert.equal(arm.crashes.length, 1);
+      assert.deepEqual(
+        arm.deadLetters.map(({ message, reason }) => [message, reason]),
+        [['never handled', 'stopped']],
+      );
+    });
+
     on(
-      'a throw stops the actor and tells its watchers; nothing is resumed or reset',
+      'watching an actor that has already stopped reports its termination at once',
       async (arm) => {
         const seen: unknown[] = [];
-        let starts = 0;
-        const faulty = arm.host.spawn<number, string>({
-          name: 'faulty',
-          mailboxLimit: 10,
-          initialState: () => {
-            starts += 1;
-            return 0;
-          },
-          behavior: () => {
-            throw new Error('broken');
-          },
+        const gone = spawn<string>(arm, () => {}, { name: 'gone' });
+        arm.host.stop(gone);
+        const watcher = spawn<unknown>(arm, (message, context) => {
+          if (message === 'watch') context.watch(gone, ({ reason }) => reason);
+          else seen.push(message);
         });
-        const watcher = spawn<Terminated | 'watch'>(
-          arm,
-          (message, context) => {
-            if (message === 'watch') context.watch(faulty, (terminated) => terminated);
-            else seen.push(message);
-          },
-          { name: 'watcher' },
-        );
         watcher.tell('watch');
         await arm.settle();
-        faulty.tell('go');
-        faulty.tell('never handled');
-        await arm.settle();
-        const { path, incarnation } = faulty;
-        assert.deepEqual(seen, [{ path, incarnation, reason: 'crashed' }]);
-        assert.equal(starts, 1);
-        assert.equal(arm.fatals.length, 0);
-        assert.equal(arm.crashes.length, 1);
-        assert.deepEqual(
-          arm.deadLetters.map(({ message, reason }) => [message, reason]),
-          [['never handled', 'stopped']],
-        );
+        assert.deepEqual(seen, ['stopped']);
       },
     );
 
-    on('watching an actor that is already gone is answered at once', async (arm) => {
-      const seen: unknown[] = [];
-      const gone = spawn<string>(arm, () => {}, { name: 'gone' });
-      arm.host.stop(gone);
-      const watcher = spawn<unknown>(arm, (message, context) => {
-        if (message === 'watch') context.watch(gone, ({ reason }) => reason);
-        else seen.push(message);
-      });
-      watcher.tell('watch');
-      await arm.settle();
-      assert.deepEqual(seen, ['stopped']);
-    });
-
-    on('a stop ends children first, and the queue goes to counted dead letters', async (arm) => {
-      const log: string[] = [];
-      const parent = spawn<string>(
-        arm,
-        (message, context) => {
-          if (message === 'stop') {
-            context.effect(() => log.push('last effect'));
-            context.stop(context.self);
-            return;
-          }
-          context.spawn<null, string>({
-            name: 'child',
-            mailboxLimit: 1,
-            initialState: () => null,
-            behavior: ignore,
-            onStop: () => log.push('child stopped'),
-          });
-        },
-        { onStop: () => log.push('parent stopped') },
-      );
-      parent.tell('spawn');
-      await arm.settle();
-      assert.equal(arm.host.counters().actors, 2);
-      for (const message of ['stop', 'a', 'b']) parent.tell(message);
-      await arm.settle();
-      assert.deepEqual(log, ['last effect', 'child stopped', 'parent stopped']);
-      assert.equal(arm.host.counters().deadLetters, 2);
-      assert.equal(parent.tell('c'), 'dead');
-      assert.deepEqual(
-        arm.deadLetters.map(({ message, reason }) => [message, reason]),
-        [
-          ['a', 'stopped'],
-          ['b', 'stopped'],
-          ['c', 'dead'],
-        ],
-      );
-    });
+    on(
+      'stopping an actor stops its children first, and counts its queued messages as dead letters',
+      async (arm) => {
+        const log: string[] = [];
+        const parent = spawn<string>(
+          arm,
+          (message, context) => {
+            if (message === 'stop') {
+              context.effect(() => log.push('last effect'));
+              context.stop(context.self);
+              return;
+            }
+            context.spawn<null, string>({
+              name: 'child',
+              mailboxLimit: 1,
+              initialState: () => null,
+              behavior: ignore,
+              onStop: () => log.push('child stopped'),
+            });
+          },
+          { onStop: () => log.push('parent stopped') },
+        );
+        parent.tell('spawn');
+        await arm.settle();
+        assert.equal(arm.host.counters().actors, 2);
+        for (const message of ['stop', 'a', 'b']) parent.tell(message);
+        await arm.settle();
+        assert.deepEqual(log, ['last effect', 'child stopped', 'parent stopped']);
+        assert.equal(arm.host.counters().deadLetters, 2);
+        assert.equal(parent.tell('c'), 'dead');
+        assert.deepEqual(
+          arm.deadLetters.map(({ message, reason }) => [message, reason]),
+          [
+            ['a', 'stopped'],
+            ['b', 'stopped'],
+            ['c', 'dead'],
+          ],
+        );
+      },
+    );
 
     on('nothing is printed when an actor crashes', async (arm) => {
       const printed: unknown[] = [];
@@ -376,7 +385,7 @@ export function actorHostConformance(name: string, makeArm: () => ActorHostArm):
       assert.deepEqual(printed, []);
     });
 
-    on('no actor keeps the others from their turn', async (arm) => {
+    on('a busy actor does not starve other actors', async (arm) => {
       let greedyTurns = 0;
       let doneAfter = 0;
       const greedy: ActorRef<string> = spawn<string>(

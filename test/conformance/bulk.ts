@@ -53,7 +53,7 @@ export function bulkSuite(arm: BulkArm): void {
     plainPairUp({ ...arm.options(), ...options });
 
   testStreams(
-    'streams that joined stand at both ends, and end at both when either closes them',
+    'connected streams are up at both ends, and close at both ends when either side closes them',
     async () => {
       const pair = await pairUp({ streams: 2 });
       const isUp = (count: number) => (): boolean =>
@@ -88,7 +88,7 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
-  test('killing one of four streams mid-way loses nothing', async () => {
+  test('killing one of four streams during a transfer loses no data', async () => {
     const pair = await pairUp({ streams: 4 });
     try {
       pair.source.setMaxBandwidth(arm.bytesPerSec);
@@ -107,7 +107,7 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
-  test('a window smaller than one chunk still moves everything', async () => {
+  test('a transfer completes with a window smaller than one chunk', async () => {
     const pair = await pairUp({ streams: 2, windowBytes: 65536 });
     try {
       assertEqualMemory(await move(pair, 4 * MIB));
@@ -116,7 +116,7 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
-  test('chunks of a single page over eight streams on one, and on four I/O threads, arrive bit-exact', async () => {
+  test('single-page chunks over eight streams arrive bit-exact with one and with four I/O threads', async () => {
     for (const threads of [1, 4]) {
       const pair = await pairUp({ streams: 8, chunkBytes: 4096, threads });
       try {
@@ -133,7 +133,7 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
-  test('the bandwidth limit is kept within five per cent, and used', async () => {
+  test('the transfer rate exceeds the bandwidth limit by less than 5%, and in simulation reaches 80% of it', async () => {
     const options = arm.options();
     const pair = await plainPairUp({ ...options, streams: 4 });
     try {
@@ -152,7 +152,7 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
-  test('a sender whose peer knows no such transfer fails instead of waiting', async () => {
+  test('a sender fails instead of hanging if the receiver does not know the transfer', async () => {
     const pair = await pairUp({ streams: 1 });
     try {
       const region = pair.ground.region(MIB, 1, 0);
@@ -171,7 +171,7 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
-  testStreams('a dial to a port that was closed is refused, and says so', async () => {
+  testStreams('connecting to a closed port fails with ECONNREFUSED', async () => {
     const pair = await pairUp({ streams: 0 });
     try {
       pair.listening.close();
@@ -182,54 +182,57 @@ export function bulkSuite(arm: BulkArm): void {
     }
   });
 
-  testBytes('a carried byte stream arrives in order, with a way back', async () => {
-    const pair = await pairUp({ streams: 3 });
-    const folder = mkdtempSync(join(tmpdir(), 'dwcp-bulk-'));
-    const name = { transferId: 5, epoch: 2 };
-    const bytes = randomBytes(arm.bytes / 8);
-    const received: Buffer[] = [];
-    const server = createServer((socket: Socket) => {
-      socket.on('data', (piece) => received.push(piece));
-      socket.on('end', () => socket.end('thanks'));
-    });
-    try {
-      const connectPath = join(folder, 'target');
-      await new Promise<void>((resolve) => server.listen(connectPath, resolve));
-      const receiveEvents: ByteReceiveEvent[] = [];
-      const sendEvents: ByteSendEvent[] = [];
-      const windowBytes = MIB;
-      await new Promise<void>((resolve) => {
-        pair.target.receiveBytes({ ...name, connectPath, windowBytes }, (event) => {
-          receiveEvents.push(event);
-          if (event.type === 'return') sender.writeReturn(event.bytes);
-        });
-        const listenPath = join(folder, 'source');
-        const sender = pair.source.sendBytes({ ...name, listenPath, windowBytes }, (event) => {
-          sendEvents.push(event);
-        });
-        const local = connect({ path: listenPath, allowHalfOpen: true });
-        local.end(bytes);
-        let answer = '';
-        local.on('data', (piece) => {
-          answer += piece.toString();
-          if (answer === 'thanks') resolve();
-        });
+  testBytes(
+    'a tunnelled byte stream arrives in order, and the receiving side can send data back',
+    async () => {
+      const pair = await pairUp({ streams: 3 });
+      const folder = mkdtempSync(join(tmpdir(), 'dwcp-bulk-'));
+      const name = { transferId: 5, epoch: 2 };
+      const bytes = randomBytes(arm.bytes / 8);
+      const received: Buffer[] = [];
+      const server = createServer((socket: Socket) => {
+        socket.on('data', (piece) => received.push(piece));
+        socket.on('end', () => socket.end('thanks'));
       });
-      assert.ok(Buffer.concat(received).equals(bytes), 'bytes differ');
-      // The answer bypasses the link, so it may overtake the last acknowledgement.
-      await until(() => sendEvents.length >= 2);
-      assert.deepEqual(
-        sendEvents.map((event) => event.type),
-        ['connected', 'drained'],
-      );
-      assert.deepEqual(
-        receiveEvents.map((event) => event.type).filter((type) => type !== 'closed'),
-        ['connected', 'return'],
-      );
-    } finally {
-      server.close();
-      pair.close();
-      rmSync(folder, { recursive: true });
-    }
-  });
+      try {
+        const connectPath = join(folder, 'target');
+        await new Promise<void>((resolve) => server.listen(connectPath, resolve));
+        const receiveEvents: ByteReceiveEvent[] = [];
+        const sendEvents: ByteSendEvent[] = [];
+        const windowBytes = MIB;
+        await new Promise<void>((resolve) => {
+          pair.target.receiveBytes({ ...name, connectPath, windowBytes }, (event) => {
+            receiveEvents.push(event);
+            if (event.type === 'return') sender.writeReturn(event.bytes);
+          });
+          const listenPath = join(folder, 'source');
+          const sender = pair.source.sendBytes({ ...name, listenPath, windowBytes }, (event) => {
+            sendEvents.push(event);
+          });
+          const local = connect({ path: listenPath, allowHalfOpen: true });
+          local.end(bytes);
+          let answer = '';
+          local.on('data', (piece) => {
+            answer += piece.toString();
+            if (answer === 'thanks') resolve();
+          });
+        });
+        assert.ok(Buffer.concat(received).equals(bytes), 'bytes differ');
+        // The answer bypasses the link, so it may overtake the last acknowledgement.
+        await until(() => sendEvents.length >= 2);
+        assert.deepEqual(
+          sendEvents.map((event) => event.type),
+          ['connected', 'drained'],
+        );
+        assert.deepEqual(
+          receiveEvents.map((event) => event.type).filter((type) => type !== 'closed'),
+          ['connected', 'return'],
+        );
+      } finally {
+        server.close();
+        pair.close();
+        rmSync(folder, { recursive: true });
+      }
+    },
+  );
 }

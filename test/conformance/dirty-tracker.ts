@@ -80,7 +80,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
     }),
   );
 
-  test(`${backend} loses no write that comes while it scans`, { timeout }, () =>
+  test(`${backend} misses no write that happens during a scan`, { timeout }, () =>
     withTrackedGuest(backend, async ({ guest, region, tracker }) => {
       const dirty = createPageSet(PAGES);
       await scanned(tracker, dirty);
@@ -112,7 +112,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
   // The rehash back-end reads only the memory, which outlives the process, so it cannot notice the
   // exit.
   if (backend === 'rehash') return;
-  test(`${backend} says so when the process is gone`, { timeout }, () =>
+  test(`${backend} fails a scan after the tracked process has exited`, { timeout }, () =>
     withTrackedGuest(backend, async ({ guest, tracker }) => {
       await scanned(tracker, createPageSet(PAGES));
       await promised<void>((done) => guest.kill(done));

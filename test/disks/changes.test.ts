@@ -97,14 +97,14 @@ async function openMove(t: TestContext) {
   };
 }
 
-test('the home bitmap counts only while it records', async () => {
+test("the bitmap of writes since a disk's arrival is ignored once it is disabled", async () => {
   await vm.addHomeBitmap(await findDisk(), 2);
   assert.equal((await findDisk()).recordedEpoch, 2);
   await qmp.ask('block-dirty-bitmap-disable', { node: 'disk0', name: 'dwcp-home-2-vda' });
   assert.equal((await findDisk()).recordedEpoch, null);
 });
 
-test('the home bitmap counts only while its node is the active layer', async () => {
+test("the bitmap of writes since a disk's arrival is ignored once an external snapshot covers its node", async () => {
   await vm.addHomeBitmap(await findDisk(), 2);
   assert.equal((await findDisk()).recordedEpoch, 2);
   await qmp.ask('blockdev-snapshot-sync', {
@@ -116,7 +116,7 @@ test('the home bitmap counts only while its node is the active layer', async () 
   assert.deepEqual([name, nodeName, recordedEpoch], ['vda', 'top', null]);
 });
 
-test('a disk that was only written in mid-move lets QEMU switch', async (t) => {
+test('ordinary disk writes during a migration are sent in the final pass, and QEMU switches over', async (t) => {
   const move = await openMove(t);
   await move.round();
   await asGuest(qmp, 'vda', 'write -P 7 1M 8k');
@@ -124,7 +124,7 @@ test('a disk that was only written in mid-move lets QEMU switch', async (t) => {
   assert.equal(move.switches(), 1);
 });
 
-test('an internal snapshot taken in mid-move is refused before QEMU switches', async (t) => {
+test('an internal snapshot taken during a migration fails the migration before QEMU switches over', async (t) => {
   const move = await openMove(t);
   await move.round();
   await qmp.ask('blockdev-snapshot-internal-sync', { device: 'disk0', name: 'monday' });
@@ -135,7 +135,7 @@ test('an internal snapshot taken in mid-move is refused before QEMU switches', a
   assert.equal(move.switches(), 0);
 });
 
-test("what remains after a round includes the disk's dirty bytes", async (t) => {
+test("the remaining bytes after a round include the disk's dirty bytes", async (t) => {
   const move = await openMove(t);
   // QMP answers in order, so the round's disk pass has seen a clean bitmap before this write
   // happens.

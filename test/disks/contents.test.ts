@@ -24,7 +24,7 @@ function sparse(name: string, mib: number): string {
   return file;
 }
 
-test('a file is hashed once, and again after a write that keeps its size and time', async (t) => {
+test("a file's hash is cached, and recomputed after a write that preserves its size and mtime", async (t) => {
   const [one, other] = [sparse('one', 8), sparse('other', 8)];
   const later = Date.now() + 5_000;
   t.mock.method(Date, 'now', () => later);
@@ -44,7 +44,7 @@ test('a file is hashed once, and again after a write that keeps its size and tim
   assert.equal(await compareContent(other, content, soon()), 'different');
 });
 
-test('the kept samples of a shared file are dropped when it changes', async (t) => {
+test('the cached samples of a shared file are discarded when the file changes', async (t) => {
   const file = sparse('sampled', 2 ** 10);
   const later = Date.now() + 5_000;
   t.mock.method(Date, 'now', () => later);
@@ -56,7 +56,7 @@ test('the kept samples of a shared file are dropped when it changes', async (t) 
   assert.equal(await compareContent(file, before, soon()), 'different');
 });
 
-test('a huge shared file is not read, and only the very same file passes for it', async () => {
+test('a huge shared file is not hashed, and matches only the same file, not a copy', async () => {
   const [huge, copy] = [sparse('huge', 2 ** 16), sparse('copy', 2 ** 16)];
   fs.utimesSync(copy, 1, 1);
   const content = (await readContent(huge, true)) ?? assert.fail();
@@ -68,7 +68,7 @@ test('a huge shared file is not read, and only the very same file passes for it'
   assert.equal(await compareContent(join(folder, 'none'), content, soon()), 'missing');
 });
 
-test('an image is known by its one file, and by no file if it has several', () => {
+test('a QEMU image name resolves to its file if it has exactly one local file, and is otherwise left unchanged', () => {
   const luks = json({ driver: 'luks', 'key-secret': 'k', file: FILE });
   const debug = json({ driver: 'raw', file: { driver: 'blkdebug', image: FILE } });
   for (const name of ['/a', 'blkdebug:/rules:/a', luks, debug]) {

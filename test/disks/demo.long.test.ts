@@ -8,7 +8,7 @@ import type { DemoDocument } from '../../src/cli/demo/scenario.ts';
 
 const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 
-test('the demo moves a disk that is verified, and moves it back with a fraction of the bytes', async (t) => {
+test('the demo migrates and verifies a disk, and migrates it back with less than half the bytes', async (t) => {
   const { stdout } = await promisify(execFile)(
     process.execPath,
     [DWCP, 'demo', '--guest', 'qemu', '--disk', '--json'],

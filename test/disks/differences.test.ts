@@ -41,11 +41,11 @@ function linesOn(pages: readonly number[], namedMax = 16): readonly string[] {
   return lines.map((line) => line.replace(`"${world.terms.guestName}"`, 'VM'));
 }
 
-test('a guest that arrived whole leaves no line', () => {
+test('no difference is logged if memory and disks match after a migration', () => {
   assert.deepEqual(linesOn([]), []);
 });
 
-test('memory and each disk get one line, with their first page counted from their own start', () => {
+test('one line is logged for memory and for each disk that differs, with the first differing page within it', () => {
   assert.deepEqual(linesOn([7, 999, MEMORY_PAGES, VDB_FIRST_PAGE + 2, VDB_FIRST_PAGE + 8999]), [
     'the memory of VM differs on b, first in page 7 (byte 28672)',
     'disk "vda" of VM differs on b, first in page 0 (byte 0)',
@@ -53,7 +53,7 @@ test('memory and each disk get one line, with their first page counted from thei
   ]);
 });
 
-test('a page that the destination no longer names is told by its block', () => {
+test('a differing page beyond those that the destination lists is logged as a page range', () => {
   assert.deepEqual(linesOn([7, MEMORY_PAGES + 50], 1), [
     'the memory of VM differs on b, first in page 7 (byte 28672)',
     'disk "vda" of VM differs on b, first among pages 0 to 99',

@@ -98,7 +98,7 @@ async function clone(file: string, template: string): Promise<Buffer> {
   return content;
 }
 
-test('encrypted disks migrate when their files are shared, and are never copied in clear', async () => {
+test('encrypted disks migrate on shared storage, and are never copied unencrypted', async () => {
   const [luks, qcow2] = [shared('a.luks'), shared('b.qcow2')];
   await Promise.all([makeEncrypted(luks, 'luks'), makeEncrypted(qcow2, 'qcow2')]);
   copyFileSync(luks, at('a', 'own.luks'));
@@ -119,7 +119,7 @@ test('encrypted disks migrate when their files are shared, and are never copied 
   await refused('hidden', { to: 'b', disks: 'copy' }, { message: /would not be encrypted/ });
 });
 
-test('local disks under filters and offsets are copied there and back, and keep them', async () => {
+test('local disks behind block filters and offsets migrate there and back with the same contents', async () => {
   for (const name of ['slice', 'debug', 'cor']) writeFileSync(at('a', name), randomBytes(2 * MIB));
   await clone(at('a', 'slow'), 'slow-base');
   const slow = `file.driver=qcow2,file.file.filename=${local('slow')}`;
@@ -144,7 +144,7 @@ test('local disks under filters and offsets are copied there and back, and keep 
   }
 });
 
-test('a shared overlay goes only onto an equal template, even when its own was deleted', async () => {
+test("a shared overlay migrates only if the destination's backing file matches, even if the source's was deleted", async () => {
   const overlay = shared('clone.qcow2');
   const content = await clone(overlay, 'latest');
   await start('clone', drive('top', `file=${overlay},format=qcow2`), [overlay]);
@@ -157,7 +157,7 @@ test('a shared overlay goes only onto an equal template, even when its own was d
   assert.ok((await read('clone', 'top')).equals(content));
 });
 
-test('a renamed template and a disc that differs there are copied from what QEMU has', async () => {
+test("a renamed backing file and a CD image that differs on the destination are copied from QEMU's open files", async () => {
   const content = await clone(at('a', 'own.qcow2'), 'golden');
   const disc = randomBytes(8 * MIB);
   writeFileSync(at('a', 'seed.iso'), disc);
@@ -173,7 +173,7 @@ test('a renamed template and a disc that differs there are copied from what QEMU
   assert.ok((await read('own', 'seed')).equals(disc));
 });
 
-test('replaced firmware migrates in memory, but another file to boot from is refused', async () => {
+test("replaced firmware migrates from the VM's memory with a warning, but a differing fw_cfg file is refused", async () => {
   const halting = Buffer.alloc(65_536, 0xf4);
   writeFileSync(at('a', 'code.fd'), halting);
   writeFileSync(at('a', 'config'), 'one');
@@ -193,7 +193,7 @@ test('replaced firmware migrates in memory, but another file to boot from is ref
   assert.ok(readFileSync(flash.filename).equals(halting));
 });
 
-test('a defined VM does not start on another template', async () => {
+test('a defined VM does not start on a host whose backing file has different content', async () => {
   const overlay = shared('defined.qcow2');
   const content = await clone(overlay, 'base');
   const args = [...machine('defined'), ...drive('top', `file=${overlay},format=qcow2`)];
@@ -217,7 +217,7 @@ function checkedPlan(goal: PlanGoal): Promise<Plan> {
   }, 'every migration of the plan is checked');
 }
 
-test("another host's plan names the VMs that cannot go, and takes their disks when asked", async () => {
+test('an evacuation plan made on another host lists VMs blocked by local disks, and migrates them with disks auto', async () => {
   for (const name of ['data', 'cloud.iso']) writeFileSync(at('a', name), randomBytes(MIB));
   await start('stored', drive('data', `file=${local('data')},format=raw`));
   await start('seeded', ['-cdrom', local('cloud.iso')]);

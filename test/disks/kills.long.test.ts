@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 const KILLS = fileURLToPath(new URL('./kills.js', import.meta.url));
 
-test('a guest finds every block of its disk after agents died past the fence', async (t) => {
+test('a guest reads every disk block intact after agents are killed once the VM is frozen for switchover', async (t) => {
   const { exitCode, stdout, output } = await new Promise<{
     exitCode: number | null;
     stdout: string;

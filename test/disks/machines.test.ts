@@ -37,7 +37,7 @@ function named(effects: readonly object[]): string[] {
   });
 }
 
-describe('the destination of disks', () => {
+describe("the destination's disk state machine", () => {
   function loading() {
     const machine = new IncomingDisks();
     const step = (input: IncomingInput) => named(machine.step(input));
@@ -54,7 +54,7 @@ describe('the destination of disks', () => {
     return machine;
   }
 
-  it('has not loaded until its images are closed', () => {
+  it('reports the VM as loaded only after its images are closed', () => {
     const { step, done } = loading();
     assert.deepEqual(done('loadMemory'), ['addHomeBitmaps']);
     assert.deepEqual(done('addHomeBitmaps', FULL), []);
@@ -64,7 +64,7 @@ describe('the destination of disks', () => {
     assert.deepEqual(done('closeImages'), ['loaded ok']);
   });
 
-  it('has not loaded until its home bitmaps record', () => {
+  it('reports the VM as loaded only after the bitmaps that track later writes are added', () => {
     const { done } = loading();
     assert.deepEqual([done('closeImages'), done('loadMemory')], [[], ['addHomeBitmaps']]);
     assert.deepEqual(done('addHomeBitmaps'), ['loaded ok']);
@@ -74,7 +74,7 @@ describe('the destination of disks', () => {
     assert.deepEqual(loading().done('closeImages', FULL), ['loaded ERR_DWCP_STORAGE']);
   });
 
-  it('waits for the last image, and reports the first that failed', () => {
+  it('waits until all images are closed before it reports a failure to close one', () => {
     const closes: Completion<void>[] = [];
     const outcomes: unknown[] = [];
     forAllSettled(
@@ -88,7 +88,7 @@ describe('the destination of disks', () => {
     assert.deepEqual(outcomes, [FULL]);
   });
 
-  it('runs the VM only once the records say that it is here, and then leaves them alone', () => {
+  it('resumes the VM only after its image records are stored, and a later discard does not change them', () => {
     const { step, done } = loaded();
     assert.deepEqual(step({ type: 'arrive', takeover: 'resume' }), ['settleRecords']);
     assert.deepEqual(done('settleRecords', FULL), ['notArrived ERR_DWCP_STORAGE']);
@@ -98,7 +98,7 @@ describe('the destination of disks', () => {
     assert.deepEqual([done('closeImages'), done('discardMemory')], [[], ['discarded ok']]);
   });
 
-  it('never runs a VM that was discarded while its records were written', () => {
+  it('never resumes a VM that was discarded while its image records were being written', () => {
     const { step, done } = loaded();
     step({ type: 'arrive', takeover: 'resume' });
     assert.equal(step({ type: 'discard' }).at(-1), 'notArrived ERR_DWCP_CANCELLED');
@@ -106,14 +106,14 @@ describe('the destination of disks', () => {
     assert.deepEqual(done('settleRecords'), []);
   });
 
-  it('keeps a discarded image for a retry only after its last write', () => {
+  it('keeps a discarded image for a retry only after the image is closed', () => {
     const { step, done } = loading();
     assert.deepEqual(step({ type: 'discard' }), ['discardMemory', 'loaded ERR_DWCP_CANCELLED']);
     assert.deepEqual(done('discardMemory'), []);
     assert.deepEqual(done('closeImages'), ['keepForRetry', 'discarded ok']);
   });
 
-  it('hands its QEMU to the next attempt only after the last write to the images', () => {
+  it('hands its QEMU to the next migration attempt only after the images are closed', () => {
     const machine = new IncomingDisks();
     const done = (task: IncomingTask, outcome: Outcome<unknown> = OK) =>
       named(machine.step({ type: 'done', task, outcome }));
@@ -123,7 +123,7 @@ describe('the destination of disks', () => {
     assert.deepEqual(done('closeImages'), ['suspended ok']);
   });
 
-  it('unclaims its targets after a failed preparation, once nobody has them open', () => {
+  it('releases its target images after a failed preparation, only once they are closed', () => {
     const machine = new DiskPreparation(2);
     const steps = [OK, OK, OK, OK, OK, FULL, FULL, OK, OK].flatMap((outcome) =>
       named(machine.step(outcome)),
@@ -133,7 +133,7 @@ describe('the destination of disks', () => {
   });
 });
 
-describe('the source of disks', () => {
+describe("the source's disk state machine", () => {
   function pausing() {
     const machine = new OutgoingDisks(false);
     const ask = (type: 'round' | 'stopAndCopy' | 'fence' | 'abort') =>
@@ -175,13 +175,13 @@ describe('the source of disks', () => {
     return machine;
   }
 
-  it("asks again at QEMU's event, and takes no second answer for the end of the last pass", () => {
+  it('polls QEMU again on a migration event, and ignores a duplicate status during the final pass', () => {
     const { event, status } = paused();
     assert.deepEqual([event(), status('pre-switchover')], [['query-migrate'], ['lastPass']]);
     assert.deepEqual([status('pre-switchover'), event()], [[], []]);
   });
 
-  it('reads the last blocks beside the last pages, and sends the devices after both', () => {
+  it('copies the last disk blocks and memory pages in parallel, and sends device state only after both', () => {
     for (const order of [
       ['memory', 'work'],
       ['work', 'memory'],
@@ -202,7 +202,7 @@ describe('the source of disks', () => {
     ]);
   });
 
-  it('is fenced only when its images are marked stale', () => {
+  it('reports the VM as frozen only after its images are marked stale', () => {
     for (const [noted, last] of [
       [OK, 'fenced ok'],
       [FULL, 'fenced ERR_DWCP_STORAGE'],
@@ -213,7 +213,7 @@ describe('the source of disks', () => {
     }
   });
 
-  it('marks no image stale when the freeze ends after an abort', () => {
+  it('marks no image stale if the freeze completes after an abort', () => {
     const { ask, answer } = freezing();
     assert.deepEqual(ask('abort'), [
       'closeTransfers',
@@ -228,7 +228,7 @@ describe('the source of disks', () => {
     assert.deepEqual(ask('abort'), ['aborted ok']);
   });
 
-  it('resumes the VM although the stale marks stay, and says so', () => {
+  it('resumes the VM on an abort even if the stale marks cannot be cleared, and reports the error', () => {
     const { ask, answer } = freezing();
     ask('abort');
     assert.deepEqual([answer('abort', FULL), answer('abort')], [['abort'], ['cleanUp']]);
@@ -236,8 +236,8 @@ describe('the source of disks', () => {
   });
 });
 
-describe('the copy of a disk', () => {
-  it('takes no bitmap for clean that is disabled, inconsistent, missing or malformed', () => {
+describe('the final check of a disk copy', () => {
+  it('fails if the dirty bitmap is non-empty, disabled, inconsistent, missing or malformed', () => {
     const name = 'dwcp-pass-0';
     const clean = { name, count: 0, recording: true };
     const check = (bitmap: unknown): string[] => {

@@ -121,7 +121,7 @@ async function basesOfTop(): Promise<readonly string[] | undefined> {
   return drives.find(({ medium }) => medium?.nodeName === 'top')?.medium?.backingFiles;
 }
 
-test('a disk never lands in a file that is in use', async () => {
+test('a disk is never copied into a file that is in use', async () => {
   const onItself = { diskChoices: { data: path('data.raw') }, overwriteDisks: true };
   await assert.rejects(move('b', onItself), /a process uses it/);
   await calm();
@@ -132,7 +132,7 @@ test('a disk never lands in a file that is in use', async () => {
   assert.deepEqual(new ImageRecords(host('b').dataDir).of(VM), []);
 });
 
-test('raw and qcow2 move beside a shared disk; a base and a disc that are there do not travel', async () => {
+test('raw and qcow2 disks are copied, but not a shared disk, or a backing file or CD image that the destination has', async () => {
   const disks = await move('b');
   assert.deepEqual(Object.keys(disks).sort(), ['data', 'disc', 'disk', 'top']);
   assertLittleSent(disks['top'], disks['disc']);
@@ -145,7 +145,7 @@ test('raw and qcow2 move beside a shared disk; a base and a disc that are there 
   );
 });
 
-test('the way back goes to the old images with what changed, and a paused VM stays paused', async (t) => {
+test('migrating back reuses the old images and sends only the changes, and a paused VM stays paused', async (t) => {
   await monitor((qmp) => qmp.ask('stop'));
   // Also after a failure, because a later test waits for the guest's writes.
   t.after(() => monitor((qmp) => qmp.ask('cont')));
@@ -158,7 +158,7 @@ test('the way back goes to the old images with what changed, and a paused VM sta
   assert.equal((await monitor(look)).status, 'paused');
 });
 
-test('a cancelled move counts its disks and goes on where it was; without its base a disk comes flat', async () => {
+test('progress includes disk bytes, a retry reuses a cancelled copy, and a disk without its backing file is flattened', async () => {
   // All hosts in this test share one file system, so write a record that stops c from reusing the
   // base image.
   const base = { vm: 'other', disk: 'base', file: path('base.raw'), format: 'raw', sizeBytes: 0 };
@@ -193,7 +193,7 @@ test('a cancelled move counts its disks and goes on where it was; without its ba
   assert.deepEqual(await basesOfTop(), []);
 });
 
-test('images of an older visit get what differs, and the guest finds all that it wrote while held', async () => {
+test('images from an earlier stay receive only the differences, and guest writes during a held migration survive', async () => {
   assertLittleSent(...Object.values(await move('b', { cutoverAt: Date.now() + 3_000 })));
   const { count } = await monitor(look);
   // The guest reads each of its 32 sectors before it writes that sector again.
@@ -204,7 +204,7 @@ test('images of an older visit get what differs, and the guest finds all that it
   );
 });
 
-test('raw and qcow2 land on larger devices full of old data, and move on from there', async (t) => {
+test('raw and qcow2 disks migrate onto larger block devices that hold old data, and on to another host', async (t) => {
   const old = randomBytes(5 * MIB);
   const [data, top] = ['lv-data', 'lv-top'].map((name) => loopDevice(path(name), old));
   const tight = loopDevice(path('lv-tight'), old.subarray(MIB));

@@ -22,16 +22,24 @@ function overlay(backing: string, { hasData = true, writtenAt = DISK_WRITTEN_AT 
 
 for (const [name, files, expected] of [
   ['an overlay with newer writes is found', { top: overlay('disk') }, 'top'],
-  ['the top of a chain is found', { a: overlay('b'), b: overlay('disk') }, 'a'],
+  ['the topmost overlay of a backing chain is found', { a: overlay('b'), b: overlay('disk') }, 'a'],
   [
-    'an empty overlay hides none above it',
+    'an empty overlay does not hide an overlay above it',
     { a: overlay('b'), b: overlay('disk', { hasData: false }) },
     'a',
   ],
-  ['an empty overlay does not count', { top: overlay('disk', { hasData: false }) }, null],
-  ['an overlay that was merged does not count', { top: overlay('disk', { writtenAt: 99 }) }, null],
-  ["another disk's overlay does not count", { top: overlay('other') }, null],
-  ['a chain that loops ends the search', { disk: overlay('top'), top: overlay('disk') }, 'top'],
+  ['an empty overlay is ignored', { top: overlay('disk', { hasData: false }) }, null],
+  [
+    'an overlay last written before its disk is ignored as already merged',
+    { top: overlay('disk', { writtenAt: 99 }) },
+    null,
+  ],
+  ['an overlay of another disk is ignored', { top: overlay('other') }, null],
+  [
+    'the search terminates on a backing chain that loops',
+    { disk: overlay('top'), top: overlay('disk') },
+    'top',
+  ],
 ] as const) {
   test(name, async (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
@@ -50,7 +58,7 @@ for (const [name, files, expected] of [
   });
 }
 
-test('an overlay in a directory that the definition names is found, also for a domain', async (t) => {
+test('a newer overlay in a directory that the VM definition names is found, also for a libvirt domain', async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
   t.after(() => rmSync(root, { recursive: true }));
   const [disk, snapshots] = [join(root, 'disk'), join(root, 'snapshots')];

@@ -83,7 +83,7 @@ async function move(
 }
 
 for (const format of ['raw', 'qcow2']) {
-  test(`a disk lands in a sparse ${format} image, with what is written and discarded meanwhile`, async () => {
+  test(`a disk is copied to a sparse ${format} image, including writes and discards made during the copy`, async () => {
     await write('write -P 7 2M 128k');
     await move(format, 'zeros', async (copy) => {
       await write(`write -P ${moves} ${DISK_BYTES - 512} 512`);
@@ -94,14 +94,14 @@ for (const format of ['raw', 'qcow2']) {
     assert.ok(statSync(join(folder, `target.${format}`)).blocks * 512 < 3 * MIB);
   });
 
-  test(`a survey of a ${format} image finds the pages that differ, holes among them`, async () => {
+  test(`comparing an existing ${format} image sends only the pages that differ, including holes`, async () => {
     await write(`write -P ${moves} 9M 4k`);
     await write('write -z -u 2168k 8k');
     assert.equal(await move(format, 'unknown'), 3);
   });
 }
 
-test('the way back takes what was recorded since the arrival, also after a move that failed', async () => {
+test('migrating back sends only the blocks written since the disk arrived, even after another copy attempt', async () => {
   await vm.addHomeBitmap(copiedDisk({ sizeBytes: DISK_BYTES }), 2);
   await write('write -P 9 5M 4k');
   await move('raw', 'unknown');
@@ -113,7 +113,7 @@ test('the way back takes what was recorded since the arrival, also after a move 
   );
 });
 
-test('a write after the last pass is noticed before the fence', async () => {
+test('a disk write after the final pass is detected before the VM is frozen for switchover', async () => {
   const written = async (copy: Copy): Promise<void> => {
     await write('write -P 3 7M 4k');
     await copy.run('checkAllSent');
@@ -121,11 +121,11 @@ test('a write after the last pass is noticed before the fence', async () => {
   await assert.rejects(move('qcow2', 'unknown', written), /written to after the VM was paused/);
 });
 
-test("the destination's own medium is never written", async () => {
+test('a medium that the destination already has is never overwritten, and a difference fails the copy', async () => {
   await assert.rejects(move('raw', 'medium'), /differs between the two hosts/);
 });
 
-test('memory that lies on the disk goes by name, and whole where the disk has changed', async () => {
+test('memory pages that match disk blocks are sent as references, or in full if the block has changed', async () => {
   await move('qcow2', 'unknown', async (copy) => {
     copy.sender.reader.startNaming();
     await write('write -P 1 0 8k');
@@ -156,7 +156,7 @@ test('memory that lies on the disk goes by name, and whole where the disk has ch
 
 const find: CopySource['find'] = (...args) => vm.find(...args);
 
-test('the choice for a disk counts over the policy, and copies nothing that was declared shared', async () => {
+test('a per-disk choice overrides the disk policy, and a disk declared shared is never copied', async () => {
   const names = async (...args: Parameters<typeof find>) =>
     (await find(...args)).copied.map(({ name }) => name).sort();
   assert.deepEqual(await names({}), []);
@@ -172,12 +172,12 @@ test('the choice for a disk counts over the policy, and copies nothing that was 
   });
 });
 
-test('internal snapshots are refused by name', async () => {
+test('a disk with an internal snapshot is refused with an error that names the snapshot', async () => {
   await qmp.ask('blockdev-snapshot-internal-sync', { device: 'vdb', name: 'monday' });
   await assert.rejects(find({ disks: 'copy' }), /"vdb" cannot be copied.*"monday"/);
 });
 
-test('a file counts as shared only with the inode and the lock that its QEMU has', () => {
+test("a file counts as shared only if it has the source's inode and the lock of the source QEMU", () => {
   const inodeOf = (file: string): string => String(statSync(file, { bigint: true }).ino);
   const replica = join(folder, 'target.raw');
   proveShared({ file: source, inode: inodeOf(source) }, vm.host.files);
@@ -191,7 +191,7 @@ test('a file counts as shared only with the inode and the lock that its QEMU has
   );
 });
 
-test("a move leaves no bitmap of a pass behind, and somebody else's export alone", async () => {
+test("cleanup removes the copy's dirty bitmaps, and leaves another program's NBD export in place", async () => {
   await promised<void>((done) => vm.disks.stopServer(done));
   assert.doesNotMatch(JSON.stringify(await qmp.ask('query-named-block-nodes')), /"dwcp-pass/);
   await qmp.ask('nbd-server-start', {

@@ -74,7 +74,7 @@ function departing(earlier: readonly ImageRecord[]) {
   return { files, writing, outcomes, sync, states };
 }
 
-test('the records of other VMs are not read', () => {
+test("writing a VM's image records does not read the records of other VMs", () => {
   const callsBeside = (vms: number): number => {
     const { files, sync, outcomes } = departing(
       Array.from({ length: vms }, (_, at) => recordOf(`vm${at}`, 'a')),
@@ -87,7 +87,7 @@ test('the records of other VMs are not read', () => {
   assert.equal(callsBeside(100), callsBeside(0));
 });
 
-test('all contents are durable before any name, and all names before an older record goes', () => {
+test('new records are synced before they are renamed, and their directory is synced before an old record is deleted', () => {
   const { sync, states, outcomes } = departing([
     recordOf('old', 'a', { file: '/images/db-a', state: 'here', epoch: 1 }),
   ]);
@@ -98,7 +98,7 @@ test('all contents are durable before any name, and all names before an older re
   assert.deepEqual([states(), outcomes], [['db left'], [OK]]);
 });
 
-test('no record appears after a failed sync, or once the write is closed', () => {
+test('no record appears if the sync fails or the write is cancelled', () => {
   const full = failed<void>(new DwcpError('ERR_DWCP_STORAGE', 'the disk is full'));
   const failing = departing([]);
   failing.sync(full);
@@ -109,7 +109,7 @@ test('no record appears after a failed sync, or once the write is closed', () =>
   assert.deepEqual([closed.outcomes, closed.files.texts.size], [[], 0]);
 });
 
-test('every view of a data directory finds a new record, and none that an operator deleted', async (context) => {
+test('a second reader of a data directory sees a new record, and no longer sees a record deleted by hand', async (context) => {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-index-'));
   context.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, 'image');

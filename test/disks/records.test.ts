@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { ImageView } from '../../src/ports/vmm/disk-images.ts';
 import { settle } from '../../src/protocols/vmm/disks/records.ts';
 
-test('an image that its VM runs with is current, after an arrival as after an aborted departure', () => {
+test('an image that its VM runs on is marked current, after an incoming migration or an aborted outgoing one', () => {
   const stored = ['arriving', 'left', 'here'].map((state) => ({ file: `/${state}`, state }));
   const view = { records: { about: () => stored }, files: {} } as unknown as ImageView;
   const changes = settle('db', ['/arriving', '/left', '/here'], view);

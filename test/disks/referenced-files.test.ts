@@ -10,7 +10,7 @@ function filesOf(node: object): readonly string[] {
   return filesOfDrives([{ name: 'disk', device: null, isRemovable: false, medium }]);
 }
 
-test('pages are looked for in the file below an offset or a filter, unless it is encrypted', () => {
+test('memory pages are matched against the file beneath an offset or a filter, unless the file is encrypted', () => {
   assert.deepEqual(filesOf({ driver: 'raw', offset: 4096 }), ['/images/vm']);
   assert.deepEqual(filesOf({ driver: 'copy-on-read' }), ['/images/vm']);
   assert.deepEqual(filesOf({ driver: 'luks', 'key-secret': 'key' }), []);

@@ -55,7 +55,7 @@ async function findOn(type: number, wishes: DiskCopyOptions) {
   }
 }
 
-test('a file on a network file system stays, with the inode that the destination must see', async () => {
+test('a disk on a network file system is treated as shared, with the inode that the destination must see', async () => {
   const shared = [{ file, inode: String(fs.statSync(file, { bigint: true }).ino) }];
   for (const [name, type] of Object.entries(NETWORK)) {
     assert.deepEqual(await findOn(type, { disks: 'auto' }), { copied: [], shared }, name);
@@ -68,7 +68,7 @@ test('a file on a local file system or on FUSE is copied', async () => {
   }
 });
 
-test('a file on a network file system is copied where the operator says so', async () => {
+test('a disk on a network file system is copied if the operator requests it', async () => {
   assert.deepEqual(await findOn(NETWORK.nfs, { disks: 'copy' }), COPIED);
   assert.deepEqual(
     await findOn(NETWORK.nfs, { disks: 'auto', diskChoices: { vda: 'copy' } }),

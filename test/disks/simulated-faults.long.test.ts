@@ -16,7 +16,7 @@ const run = (seed: number) => simulate(migrationScenario({ hasDisk: true }), { s
 const finds = (pattern: RegExp) => () =>
   assertFound({ checker: 'guest-writes', pattern, seeds: 20, run });
 
-test('a torn round that is taken for the last pass is caught', () => {
+test('the checker detects a lost write when the final disk pass is skipped', () => {
   const { run: real } = DiskSender.prototype;
   const skipping: DiskSender['run'] = function (this: DiskSender, task, done) {
     real.call(this, task === 'lastPass' || task === 'checkAllSent' ? 'measure' : task, done);
@@ -24,21 +24,25 @@ test('a torn round that is taken for the last pass is caught', () => {
   planted(DiskSender.prototype, 'run', () => skipping, finds(/lost a write/));
 });
 
-test('a target that is not flushed before the commit is caught', () => {
+test('the checker detects a target image that is not flushed before the commit', () => {
   planted(SimImage.prototype, 'flush', () => () => {}, finds(/not flushed/));
 });
 
-test('a writer that outlives the commit is caught', () => {
+test('the checker detects a disk writer that is still open after the commit', () => {
   const { flush } = SimDiskWriter.prototype;
   planted(SimDiskWriter.prototype, 'close', () => flush, finds(/still has a writer/));
 });
 
-test('an image that is left without a stale mark is caught', ({ mock }) => {
+test('the checker detects a source image that is not marked stale after the VM has left', ({
+  mock,
+}) => {
   loseRecords(mock, ({ state }) => state === 'left');
   assertFound({ checker: 'image-records', pattern: /not marked/, seeds: 20, run });
 });
 
-test('a stale mark that a full disk kept after an abort is cleared later', ({ mock }) => {
+test('a stale mark that could not be cleared after an abort, because the disk was full, is cleared later', ({
+  mock,
+}) => {
   const { write, writeAll } = ImageRecords.prototype;
   let isFull = false;
   let refusedRevocations = 0;

@@ -10,7 +10,7 @@ for (const hasSharedRam of [false, true]) {
   const path = hasSharedRam ? 'the direct path' : "QEMU's stream";
   const scenario = migrationScenario({ hasDisk: true, hasSharedRam });
 
-  test(`a disk migrates beside ${path} under faults, is compared, and returns to its image`, () => {
+  test(`under faults, a disk migrates with memory sent over ${path}, is verified, and returns to its old image`, () => {
     const missing = new Set(['a disk was compared', 'a VM returned to the image that it left']);
     if (hasSharedRam) missing.add('a disk went along on the direct path');
     for (let seed = 1; seed <= 20 && missing.size > 0; seed += 1) {

@@ -55,13 +55,13 @@ function failed(vm: string, mib: number, isPartial = true): string {
   return target.file;
 }
 
-test('a disk leaves the agent its own space, but may fill another file system', () => {
+test('an incoming disk may not use the free space reserved for the agent, but may fill another file system', () => {
   choose('vm', 9);
   assert.throws(() => choose('vm', 9.5), { ...NO_ROOM, message: /keeps 1.* for its own data/ });
   choose('vm', 10, join(folder, 'elsewhere'));
 });
 
-test('a copy that grows into that space is stopped, and its half is not kept', () => {
+test("a disk copy that grows into the agent's reserved space is stopped, and its partial image is deleted", () => {
   const target = copying('vm', 2);
   const view = { ...store, vm: 'vm' };
   refuseStarving(target, 0, view);
@@ -75,7 +75,7 @@ test('a copy that grows into that space is stopped, and its half is not kept', (
   assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
 });
 
-test('a partial image gives way to a new migration, but no image that may matter does', () => {
+test('a partial image is deleted to free space for a new migration, but not a complete, modified or active one', () => {
   const partial = failed('partial', 2);
   failed('whole', 2, false);
   utimesSync(failed('touched', 2), 1, 1);

@@ -67,7 +67,7 @@ async function open(options: Parameters<typeof qemuGuest>[0]): Promise<Guest> {
 }
 
 for (const role of ['disk', 'backing file'] as const) {
-  test(`a QEMU started by hand with a stale ${role} is not adopted, and runs on`, async () => {
+  test(`a manually started QEMU with a stale ${role} is not adopted, and keeps running`, async () => {
     const { args, ...vm } = await machine(role);
     const { qmpPath, process } = await launchQemu(testQemu(), args, dataDir);
     record('left');
@@ -78,7 +78,7 @@ for (const role of ['disk', 'backing file'] as const) {
     assert.equal((await open({ ...vm, qmpPath })).reference.pid, process.pid);
   });
 
-  test(`a destination QEMU is refused a ${role} that the VM left, but not one that is arriving`, async () => {
+  test(`a destination QEMU may not use a ${role} that is marked stale, but may use one that is being copied in`, async () => {
     const guest = await open({ ...(await machine(role)), qemu: testQemu() });
     await promised<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
@@ -91,7 +91,7 @@ for (const role of ['disk', 'backing file'] as const) {
   });
 }
 
-test('a VM that is started over a stale backing file is refused, and its QEMU ended', async () => {
+test('starting a VM on a stale backing file is refused, and its QEMU is terminated', async () => {
   const vm = await machine('backing file');
   record('left');
   await assert.rejects(open({ ...vm, qemu: testQemu() }), LEFT);

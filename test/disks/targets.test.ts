@@ -74,8 +74,8 @@ function left(file: string, epoch = 2, vm = 'vm1'): string {
 const start = (file: string) => () =>
   refuseStaleArguments(folder, 'vm1', ['-drive', `file=${file}`]);
 
-describe('a target', () => {
-  it('is a read-only copy only where that is named, and nobody wrote to it since', () => {
+describe('the target image of a disk copy', () => {
+  it('reuses a copy of a read-only medium only if it is named explicitly and has not been modified', () => {
     const disc = { likeness: '', target: join(folder, 'a.iso') };
     apply(claim(choose(disc), MIGRATION, files));
     apply(settle('vm1', [disc.target], store));
@@ -85,7 +85,7 @@ describe('a target', () => {
     assert.throws(() => choose(disc), /it was modified after the VM left/);
   });
 
-  it('is a new sparse image, which is gone again when no block came', () => {
+  it('is created sparse, and is deleted again if no block was received', () => {
     const target = choose({});
     apply(claim(target, MIGRATION, files));
     const { size, blocks } = statSync(target.file);
@@ -96,7 +96,7 @@ describe('a target', () => {
     assert.deepEqual(store.records.of('vm1'), []);
   });
 
-  it('is trusted to lack only what was recorded if it was left one epoch ago', () => {
+  it('needs only the tracked changes if the VM left it exactly one epoch ago', () => {
     const file = left(image());
     assert.deepEqual([choose({}).file, choose({ recordedEpoch: 2 }).holds], [file, 'departure']);
     assert.equal(choose({ recordedEpoch: null }).holds, 'unknown');
@@ -105,7 +105,7 @@ describe('a target', () => {
     assert.equal(choose({ recordedEpoch: 1 }).holds, 'unknown');
   });
 
-  it('is surveyed when it is an overlay, whose base may have changed', () => {
+  it('is compared in full if it is an overlay, because its backing file may have changed', () => {
     left(image());
     const target = choose({ recordedEpoch: 2 });
     const holds = (...backingFiles: string[]) =>
@@ -113,7 +113,7 @@ describe('a target', () => {
     assert.deepEqual([holds(), holds('/base')], ['departure', 'unknown']);
   });
 
-  it('is surveyed after a move that may have written it, and only then', () => {
+  it('is compared in full after a migration that may have written to it, and only then', () => {
     left(image());
     const target = choose({ recordedEpoch: 2 });
     apply(claim(target, MIGRATION, files));
@@ -125,7 +125,7 @@ describe('a target', () => {
     assert.ok(readFileSync(target.file).equals(OLD));
   });
 
-  it('is recreated for a disk that grew, and beside the old image for another format', () => {
+  it('is recreated if the disk grew, and created next to the old image if the format changed', () => {
     const file = left(image());
     assert.equal(choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 }).holds, 'zeros');
     apply(claim(choose({ format: 'qcow2' }), MIGRATION, files));
@@ -133,7 +133,7 @@ describe('a target', () => {
     assert.throws(start(file), /migrated away/);
   });
 
-  it("is somebody's file only when the operator gives that file up", () => {
+  it('may be an unrelated existing file only if the operator allows overwriting', () => {
     const target = image();
     assert.throws(() => choose({ target }), {
       message: /not an earlier copy of this disk/,
@@ -142,7 +142,7 @@ describe('a target', () => {
     assert.equal(choose({ target, mayOverwrite: true }).holds, 'unknown');
   });
 
-  it('is not an image that was written after the VM left, nor one that the VM never left', () => {
+  it('may not be an image that was modified after the VM left, or that the VM never left', () => {
     const file = left(image());
     utimesSync(file, 1, 1);
     assert.throws(() => choose({}), /it was modified after the VM left/);
@@ -159,13 +159,13 @@ describe('a target', () => {
     ['neither a file nor a block device', () => folder],
   ];
   for (const [why, make] of unfit) {
-    it(`is refused even then: ${why}`, () => {
+    it(`is refused even if overwriting is allowed: ${why}`, () => {
       const refusal = { code: 'ERR_DWCP_LOCAL_DISK', message: new RegExp(why) };
       assert.throws(() => choose({ target: make(), mayOverwrite: true }), refusal);
     });
   }
 
-  it('takes one disk, under whichever name', () => {
+  it('cannot be used for two disks, even through a symbolic link', () => {
     symlinkSync(folder, join(folder, 'link'));
     const disks = [
       { target: join(folder, 'new') },
@@ -174,13 +174,13 @@ describe('a target', () => {
     assert.throws(() => choose(...disks), /another image of this VM/);
   });
 
-  it('needs room, for all disks together', () => {
+  it("requires enough free space for all of the VM's disks together", () => {
     const { bavail, bsize } = statfsSync(folder);
     const disks = [...'abcdefgh'].map((name) => ({ name, usedBytes: (bavail * bsize) / 3 }));
     assert.throws(() => choose(...disks), { code: 'ERR_DWCP_NO_ROOM' });
   });
 
-  it('leaves the room that another migration still needs', () => {
+  it('may not use free space that is reserved for another migration', () => {
     const { bavail, bsize } = statfsSync(folder);
     const large = { usedBytes: bavail * bsize * 0.7 };
     const reserved = [choose({ ...large, name: 'other' })];
@@ -194,7 +194,7 @@ describe('a target', () => {
     );
   });
 
-  it('lies over a base only if this host has that base, and no move may write it', async () => {
+  it('uses a local backing file only if its content matches and no migration may overwrite it', async () => {
     const file = image();
     const sample = () => promised<ImageFingerprints>((done) => files.sample([file], done));
     const base = { file, format: 'raw', likeness: (await sample()).get(file) ?? '' };
@@ -209,7 +209,7 @@ describe('a target', () => {
 });
 
 describe('a stale image', () => {
-  it('is refused under every name, and no other file is', () => {
+  it('is refused by absolute path, relative path and symbolic link, while other files are accepted', () => {
     const file = left(image());
     symlinkSync(file, join(folder, 'link'));
     for (const name of [file, join(folder, 'link'), relative('.', file)]) {
@@ -218,7 +218,7 @@ describe('a stale image', () => {
     assert.doesNotThrow(start(image('own.raw.copy')));
   });
 
-  it('stays stale when its VM comes back to another image', () => {
+  it('stays stale when its VM migrates back into a different image', () => {
     const file = left(image());
     const target = choose({ target: join(folder, 'new.raw') });
     apply(claim(target, MIGRATION, files));
@@ -253,7 +253,7 @@ describe('the arguments of a destination QEMU', () => {
     ],
   ] as const;
   for (const [before, after] of cases) {
-    it(`name its own image: ${before}`, () => {
+    it(`are rewritten to use the destination's image: ${before}`, () => {
       assert.deepEqual(
         withImages({ vm, args: before.split(' ') }, [placed])['args'],
         after.split(' '),
@@ -261,7 +261,7 @@ describe('the arguments of a destination QEMU', () => {
     });
   }
 
-  it('keep the page cache of a copied disk, which the next destination QEMU does not inherit', () => {
+  it('set drop-cache=off for a copied disk, and the next migration does not inherit that option', () => {
     for (const [before] of cases) {
       const args = withImages({ vm, args: before.split(' ') }, [placed])['args'] as string[];
       const next = writeCommandLine(readCommandLine(args).map(droppingCache));
@@ -270,7 +270,7 @@ describe('the arguments of a destination QEMU', () => {
     }
   });
 
-  it('limit a larger device at the format node alone', () => {
+  it('set the size limit for a larger block device on the format node only', () => {
     const before =
       '-blockdev file,node-name=f,filename=/a -blockdev raw,node-name=n,file=f -device d,drive=n';
     const after =
@@ -280,8 +280,8 @@ describe('the arguments of a destination QEMU', () => {
   });
 });
 
-describe('what is said of disks', () => {
-  it('names a device only if the disk begins at its first byte', () => {
+describe('a disk description', () => {
+  it('resolves to the plain device path only if the disk starts at offset 0', () => {
     const node = { driver: 'raw', size: 512, file: { driver: 'host_device', filename: '/v' } };
     assert.equal(withoutSizeLimit(`json:${JSON.stringify(node)}`), '/v');
     for (const name of [`json:${JSON.stringify({ ...node, offset: 512 })}`, 'json:{', '/a']) {
@@ -289,7 +289,7 @@ describe('what is said of disks', () => {
     }
   });
 
-  it('is refused from a source that contradicts itself, and from a destination that knows no disks', () => {
+  it("is refused if the source's is inconsistent, or if the destination does not support disk migration", () => {
     const terms = { copied: [copiedDisk({ name: '../x' })], shared: [] };
     assert.throws(() => readDiskTerms({ launch: { disks: terms }, disks: [copiedDisk()] }), {
       code: 'ERR_DWCP_PROTOCOL',
@@ -299,7 +299,7 @@ describe('what is said of disks', () => {
     }
   });
 
-  it('is read from the command line, or refused there', () => {
+  it('is parsed from --disk options, and malformed or duplicate options are refused', () => {
     const wishes = (...disk: string[]) => diskOptions({ disks: 'auto', disk, overwrite: true });
     assert.deepEqual(wishes('a=shared', 'b=/x=y').diskChoices, { a: 'shared', b: '/x=y' });
     for (const args of [['a'], ['a=relative'], ['a=/x', 'a=/y'], ['a=copy']]) {

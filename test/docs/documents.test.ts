@@ -44,7 +44,7 @@ for (const document of DOCUMENTS) {
     assert.deepEqual(gone, []);
   });
 
-  test(`every link of ${document} leads somewhere`, () => {
+  test(`no link in ${document} is broken`, () => {
     assert.deepEqual(brokenLinks(checkout, document), []);
   });
 
@@ -64,20 +64,20 @@ test('the generated reference pages are up to date', () => {
   assert.equal(status, 0, stderr);
 });
 
-test('the page of errors has every code, and none that is not there', () => {
+test('the error reference lists exactly the error codes in the source', () => {
   const codesIn = (text: string) => new Set(text.match(/ERR_DWCP_[A-Z_]+/g));
   const [type = ''] = read('src/util/errors.ts').split('export interface');
   const codes = codesIn(type).add('ERR_DWCP_INTERNAL');
   assert.deepEqual([...codesIn(read('docs/reference/errors.md'))].sort(), [...codes].sort());
 });
 
-test('the page of benchmarks has every benchmark', () => {
+test('bench/README.md lists every benchmark', () => {
   const text = read('bench/README.md');
   const list = JSON.parse(dwcp('bench', 'list', '--json')) as readonly { name: string }[];
   for (const { name } of list) assert.ok(text.includes(`\n| \`${name}\` |`), name);
 });
 
-test('the words of the glossary are in use', () => {
+test('every glossary term is used in the code or the docs', () => {
   const glossary = read('docs/GLOSSARY.md');
   const words = [...glossary.matchAll(/^- \*\*([^*]+)\*\*: /gm)].map((match) => match[1] ?? '');
   assert.ok(words.length > 30);

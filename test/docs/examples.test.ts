@@ -66,7 +66,7 @@ test('every example in docs/programming/ type-checks or runs', () => {
   assert.ok(real.length === 0, `${real.join('\n')}\nDeclare names in test/docs/free-names.ts.`);
 });
 
-test('a wrong option, a missing export and a name from another block are found', () => {
+test('the example check detects a wrong option, a missing export and a name defined in another block', () => {
   const found = problems.filter((problem) => problem.startsWith('planted.md')).join('\n');
   assert.match(found, /^planted\.md:3: .*'too'/m);
   assert.match(found, /^planted\.md:6: .*'startAgents'/m);

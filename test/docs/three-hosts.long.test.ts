@@ -14,7 +14,7 @@ const env = { ...process.env, DWCP_NO_SETUP: '1' };
 /** The nine ports lie below those that `freePorts` and the kernel give to other tests. */
 const PORT = 9_500 + 9 * (process.pid % 50);
 
-test('the three hosts of the example move their VM, and leave nothing', async (context) => {
+test('the three-hosts example migrates its VM, and removes its directory on exit', async (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-three-hosts-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const folder = join(directory, 'three-hosts');

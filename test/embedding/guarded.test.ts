@@ -20,7 +20,7 @@ const USES: Readonly<Record<string, readonly [number, (values$: Observable<numbe
   };
 
 for (const [name, [count, use]] of Object.entries(USES)) {
-  test(`an exception in ${name} is reported, and other subscribers go on`, async () => {
+  test(`an exception in ${name} is reported, and other subscribers keep receiving values`, async () => {
     const source = new Subject<number>();
     const reports: string[] = [];
     const values$ = guarded(source, 'values$', ({ code, message }) => reports.push(code + message));
@@ -37,7 +37,7 @@ for (const [name, [count, use]] of Object.entries(USES)) {
   });
 }
 
-test('unsubscribing reaches the source', async () => {
+test('unsubscribing from a guarded observable unsubscribes from its source', async () => {
   const source = new Subject<number>();
   const values$ = guarded(source, 'values$', assert.ifError);
   values$.pipe(map(String)).subscribe().unsubscribe();

@@ -11,7 +11,7 @@ import { shortPath } from '../../src/hypervisors/short-path.ts';
 const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
 
 for (const kind of ['memory', 'direct', 'stream', 'disk']) {
-  test(`a process whose nodes stop in the middle of a move (${kind}) ends by itself`, () => {
+  test(`a process exits by itself after its nodes are stopped during a migration (${kind})`, () => {
     // Make the data directory paths longer than a Unix socket's path may be.
     const folder = mkdtempSync(join(tmpdir(), 'dwcp-stop-'.repeat(12)));
     const run = spawnSync(process.execPath, [HOST, folder, kind], {

@@ -11,7 +11,7 @@ function fail(): never {
   throw new Error('planted');
 }
 
-test('without a logger an exception becomes a warning, and events$ does not feed on its own', async (context) => {
+test("without a logger, a subscriber's exception becomes a process warning, and causes no loop on events$", async (context) => {
   const warn = context.mock.method(process, 'emitWarning', () => {});
   const fleet = new Fleet(['a'], ['a']);
   context.after(() => fleet.end());

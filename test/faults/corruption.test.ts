@@ -39,7 +39,7 @@ async function findsDamage(
   }
 }
 
-test('a bit that flips in a chunk on the wire is detected, sent again and counted', async () => {
+test('a bit flipped in a chunk on the wire is detected and counted, and the chunk is resent', async () => {
   await findsDamage((bytes, offset) => {
     // Deep in the payload of the first chunk.
     const at = 100_000 - offset;
@@ -49,7 +49,7 @@ test('a bit that flips in a chunk on the wire is detected, sent again and counte
   }, /chunk .* checksum/);
 });
 
-test('a length that is damaged on the wire does not make the receiver wait for ever', async () => {
+test('a length field corrupted on the wire is detected instead of making the receiver hang', async () => {
   await findsDamage((bytes) => {
     const at = bytes.indexOf(CHUNK_HEADER);
     if (at < 0 || at + HEADER_BYTES > bytes.length) return false;

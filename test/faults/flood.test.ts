@@ -73,7 +73,7 @@ async function assertTold(refused: readonly RefusedConnections[], count: number)
   assert.ok(refused.length < 60, `${refused.length} reports are a flood of their own`);
 }
 
-test('ten thousand connections that say nothing cost little, stop nobody and are closed', async () => {
+test('10,000 silent connections use little memory, block no transfer and are eventually closed', async () => {
   const count = affordable();
   const pair = await pairUp({ streams: 2 });
   try {
@@ -104,7 +104,7 @@ test('ten thousand connections that say nothing cost little, stop nobody and are
   }
 });
 
-test('strangers that never finish a TLS handshake do not keep the peer out', async () => {
+test('clients that never finish the TLS handshake do not keep a real peer from connecting', async () => {
   const authority = await createAuthority();
   const a = createTlsControlTransport({ identity: await issueNode(authority, 'a') });
   const identity = await issueNode(authority, 'b');

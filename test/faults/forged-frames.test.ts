@@ -74,7 +74,7 @@ const PAGE_BODY = ((): Buffer => {
 })();
 const PAGE_FIELDS = { type: FRAME_TYPE.chunkPages, ...FIRST, mapEntries: 1, rawBytes: 2 * 4096 };
 
-test('a frame of any type with a bit flipped in header, nonce, body or tag ends its stream, and touches nothing', async () => {
+test('an encrypted frame with a flipped bit in header, nonce, body or tag closes its stream and changes no memory', async () => {
   const own = await field();
   try {
     const before = digestPages(own.region, 0, PAGES);
@@ -115,7 +115,7 @@ test('a frame of any type with a bit flipped in header, nonce, body or tag ends 
   }
 });
 
-test('frames that nobody sealed, or somebody else did, end their stream, and touch nothing', async () => {
+test('on an encrypted link, a plaintext frame or one with the wrong key closes its stream and changes no memory', async () => {
   const own = await field();
   try {
     const before = digestPages(own.region, 0, PAGES);
@@ -178,7 +178,7 @@ function cutShort(): Buffer {
   return bytes;
 }
 
-test('a link without keys takes no sealed frame', async () => {
+test('an unencrypted link refuses an encrypted frame', async () => {
   const pair = await pairUp({ streams: 0 });
   try {
     const sealer = new FrameEncryptor(Buffer.alloc(32), 16);
@@ -194,7 +194,7 @@ test('a link without keys takes no sealed frame', async () => {
   }
 });
 
-test('a small frame that was here before ends its stream, on whichever stream it comes again', async () => {
+test('a replayed reset or acknowledgement closes its stream, whichever stream it arrives on', async () => {
   const own = await field();
   try {
     const reset = sealedFrame(own.sealer, { type: RESET, ...NAME }, Buffer.alloc(0));
@@ -209,7 +209,7 @@ test('a small frame that was here before ends its stream, on whichever stream it
   }
 });
 
-test('a chunk that comes again is a duplicate while its transfer lives, and never news to another of the same name', async () => {
+test('a replayed chunk is ignored as a duplicate during its transfer, and refused by a later transfer with the same id', async () => {
   const own = await field();
   const { pair, region } = own;
   try {

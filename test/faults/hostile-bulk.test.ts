@@ -87,7 +87,7 @@ function damagedHeader(): Buffer {
   return bytes;
 }
 
-test('whatever a stranger sends is a coded error on its connection alone', async () => {
+test('malformed frames from an unauthenticated client close only that connection, with an error code', async () => {
   for (const [what, [bytes, wanted]] of FROM_STRANGERS) {
     // Each error code is reported once a second, so use a new pair to avoid that limit.
     const own = await pairUp({ streams: 0 });
@@ -188,7 +188,7 @@ function flipped(offset: number): Buffer {
   return bytes;
 }
 
-test('whatever a joined peer sends is a coded error on its connection alone, and no page is touched', async () => {
+test('malformed frames from an authenticated peer close only that connection, with an error code, and change no page', async () => {
   for (const [what, [bytes, wanted]] of FROM_PEERS) {
     assert.match(await endOf(bytes, true), wanted, what);
   }
@@ -197,7 +197,7 @@ test('whatever a joined peer sends is a coded error on its connection alone, and
   await assertOthersUnaffected();
 });
 
-test('a chunk cut off in the middle ends its connection and touches nothing', async () => {
+test('a truncated chunk closes its connection and changes no memory', async () => {
   const bytes = pages([run]);
   for (const length of [1, HEADER_BYTES - 1, HEADER_BYTES, HEADER_BYTES + 5, bytes.length - 1]) {
     const lost = pair.lost.length;
@@ -213,7 +213,7 @@ test('a chunk cut off in the middle ends its connection and touches nothing', as
   await assertOthersUnaffected();
 });
 
-test('an acknowledgement of what was never sent ends its connection, not the transfer', async () => {
+test('an acknowledgement of data that was never sent closes its connection, and the transfer completes', async () => {
   const own = await pairUp({ streams: 1, windowBytes: MIB, chunkBytes: 64 * 1024 });
   try {
     // Here the listening side sends, so that a hostile peer that has joined can send
@@ -241,7 +241,7 @@ test('an acknowledgement of what was never sent ends its connection, not the tra
   }
 });
 
-test('a replayed chunk is counted and lands once, whatever it says the second time', async () => {
+test('a replayed chunk is counted as a duplicate and written only once, even if its content differs', async () => {
   const own = await pairUp({ streams: 0, windowBytes: MIB, chunkBytes: 64 * 1024 });
   try {
     const target = createRegion({ name: 'replay', sizeBytes: PAGES * 4096 });
@@ -263,7 +263,7 @@ test('a replayed chunk is counted and lands once, whatever it says the second ti
   }
 });
 
-test('a peer that sends more than its credit is refused before we hold it', async () => {
+test('a peer that exceeds its flow-control credit is disconnected before the excess is accepted', async () => {
   const own = await pairUp({ streams: 0, windowBytes: 64 * 1024, chunkBytes: 64 * 1024 });
   try {
     const target = createRegion({ name: 'credit', sizeBytes: PAGES * 4096 });
@@ -282,7 +282,7 @@ test('a peer that sends more than its credit is refused before we hold it', asyn
   }
 });
 
-test('every single flipped bit of a header shows in its check', () => {
+test('the header checksum detects every single-bit flip', () => {
   const header = pages([run]).subarray(0, HEADER_BYTES);
   const right = headerCheck(header);
   for (let bit = 0; bit < 44 * 8; bit++) {
@@ -293,7 +293,7 @@ test('every single flipped bit of a header shows in its check', () => {
   }
 });
 
-test('random bytes and random damage of good frames never do more than end their connection', async () => {
+test('random bytes and randomly corrupted frames at most close their own connection', async () => {
   const damage = fc.record({
     joined: fc.boolean(),
     bytes: fc.oneof(

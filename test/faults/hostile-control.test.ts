@@ -65,7 +65,7 @@ async function rawNode(): Promise<readonly [TLSSocket, ControlEvent[]]> {
   return [socket, events];
 }
 
-test('a stranger that speaks no TLS is refused with a code, once', async () => {
+test('a client that does not speak TLS is refused, with a single protocol error', async () => {
   const socket = connectTcp(listener.port, '127.0.0.1');
   const gone = new Promise((resolve) => socket.on('close', resolve));
   socket.on('error', () => {});
@@ -78,7 +78,7 @@ test('a stranger that speaks no TLS is refused with a code, once', async () => {
   assert.equal(refused[0]?.error.code, 'ERR_DWCP_PROTOCOL');
 });
 
-test('a node that sends a frame beyond the bound is cut off; another one is not', async () => {
+test('a node that sends an oversized frame is disconnected, and other nodes are unaffected', async () => {
   const [good, goodEvents] = await rawNode();
   const [bad, badEvents] = await rawNode();
   bad.write(Uint8Array.of(0xff, 0xff, 0xff, 0xff, 1, 2, 3));
@@ -91,7 +91,7 @@ test('a node that sends a frame beyond the bound is cut off; another one is not'
   good.destroy();
 });
 
-test('a frame that is cut off is never delivered, and the end is told', async () => {
+test('a truncated frame is never delivered, and the close is reported', async () => {
   const [socket, events] = await rawNode();
   socket.write(encodeFrame(Uint8Array.of(1, 2, 3, 4)).subarray(0, 6));
   socket.end();
@@ -102,7 +102,7 @@ test('a frame that is cut off is never delivered, and the end is told', async ()
   );
 });
 
-test('any bytes, cut anywhere, give frames within the bound or one coded error', () => {
+test('arbitrary bytes in arbitrary pieces decode to frames within the size limit or to a protocol error', () => {
   const pieces = fc.array(fc.uint8Array({ maxLength: 64 }), { maxLength: 20 });
   fc.assert(
     fc.property(pieces, (list) => {
@@ -118,7 +118,7 @@ test('any bytes, cut anywhere, give frames within the bound or one coded error',
   );
 });
 
-test('frames survive every way of cutting them', () => {
+test('frames decode correctly however the byte stream is split', () => {
   const frames = fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 10 });
   fc.assert(
     fc.property(frames, fc.integer({ min: 1, max: 50 }), (list, step) => {

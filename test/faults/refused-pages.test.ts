@@ -63,7 +63,7 @@ async function openReceiver(t: TestContext) {
   return { receiver, send, firstPage };
 }
 
-test('a delta lands on an acknowledged base, and never on a page whose base was refused', async (t) => {
+test('a delta is applied to an acknowledged base page, and never to a page whose base was refused', async (t) => {
   const { receiver, send, firstPage } = await openReceiver(t);
   await send(1, 0, KIND.whole, THIRD);
   await send(2, 0, KIND.delta, deltaRecord(THIRD, FIRST));
@@ -74,14 +74,14 @@ test('a delta lands on an acknowledged base, and never on a page whose base was 
   assert.equal(receiver.counters().refusedPages, 2);
 });
 
-test('a copy of another page is refused, since an equal CRC proves nothing', async (t) => {
+test('without a digest key, a page sent as a copy of another is refused, because equal CRCs do not prove equality', async (t) => {
   const { receiver, send } = await openReceiver(t);
   await send(1, 0, KIND.whole, FIRST);
   await send(2, 1, KIND.copy, Buffer.concat([Buffer.alloc(4), SAME_CRC]));
   assert.equal(receiver.counters().refusedPages, 1);
 });
 
-test('a transfer has landed only without a gap, and once a refused page has come in a newer chunk', async (t) => {
+test('a transfer is complete only when no chunk is missing and each refused page has arrived in a newer chunk', async (t) => {
   const { receiver, send } = await openReceiver(t);
   await send(2, 0, KIND.known, UNKNOWN_CONTENT);
   await send(1, 0, KIND.whole, FIRST);
@@ -92,7 +92,7 @@ test('a transfer has landed only without a gap, and once a refused page has come
   assert.equal(receiver.isWritten?.(4), true);
 });
 
-test('a list of refused pages that overtakes an earlier one counts without being repeated', async (t) => {
+test('lists of refused pages that arrive out of order both cause their pages to be resent', async (t) => {
   const pair = await pairUp({ streams: 1 });
   const from = createRegion({ name: 'from', sizeBytes: 1024 * PAGE_BYTES });
   const to = createRegion({ name: 'to', sizeBytes: 1024 * PAGE_BYTES });

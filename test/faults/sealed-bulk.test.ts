@@ -35,7 +35,7 @@ async function recorded(port: number, passBytes = Number.POSITIVE_INFINITY): Pro
   return { ...proxy, wire: () => Buffer.concat(pieces) };
 }
 
-test('sealed chunks arrive bit-exact over four streams, with keys of both sizes, also when they wear out on the way', async () => {
+test('encrypted chunks arrive bit-exact over four streams, with 128- and 256-bit keys and across key rotation', async () => {
   // As with the defaults, a key covers more bytes than can be in flight.
   const wearsOut = { keys: someKeys({ bytesPerKey: 6 * MIB }), windowBytes: 2 * MIB };
   for (const options of [{ keys: someKeys() }, { keys: someKeys({ keyBits: 256 }) }, wearsOut]) {
@@ -106,7 +106,7 @@ async function overheard(keys: BulkKeys | null): Promise<Buffer> {
   }
 }
 
-test('whoever listens on the wire sees no page, no carried byte, and no acknowledgement in plain', async () => {
+test('on an encrypted link, no page, tunnelled byte or acknowledgement appears in plaintext on the wire', async () => {
   const plain = await overheard(null);
   const page = framesIn(plain).find(({ type }) => type === FRAME_TYPE.chunkPages)?.bytes;
   const pageBytes = page?.subarray(HEADER_BYTES + 4096, HEADER_BYTES + 4096 + 64) ?? assert.fail();
@@ -130,7 +130,7 @@ test('whoever listens on the wire sees no page, no carried byte, and no acknowle
   );
 });
 
-test('a chunk that lost its stream goes out again as the identical bytes, and no nonce names two frames', async () => {
+test('a chunk resent after its stream is lost has identical bytes, and no nonce is used for two different frames', async () => {
   const pair = await pairUp({ streams: 0, keys: someKeys() });
   const proxies = [await recorded(pair.port, MIB), await recorded(pair.port)];
   try {
@@ -174,7 +174,7 @@ function isChunk({ type }: WireFrame): boolean {
   return type === FRAME_TYPE.chunkPages || type === FRAME_TYPE.chunkBytes;
 }
 
-test('new keys in the middle of a transfer: what was not acknowledged is encrypted again, and all arrives', async () => {
+test('after rekeying during a transfer, unacknowledged chunks are encrypted again and all data arrives', async () => {
   const pair = await pairUp({ streams: 0, keys: someKeys() });
   const fresh = someKeys({
     sendSecret: new Uint8Array(32).fill(21),
@@ -192,7 +192,10 @@ test('new keys in the middle of a transfer: what was not acknowledged is encrypt
     await dialJoined(pair.dialling, pair.source, pair.port);
     assertEqualMemory(await moving);
     const { chunksReinjected, chunksReencrypted } = pair.source.counters();
-    assert.ok(chunksReencrypted > 0 && chunksReencrypted === chunksReinjected, `${chunksReencrypted}`);
+    assert.ok(
+      chunksReencrypted > 0 && chunksReencrypted === chunksReinjected,
+      `${chunksReencrypted}`,
+    );
     const { framesForged, framesReplayed } = pair.target.counters();
     assert.deepEqual([framesForged, framesReplayed], [0, 0]);
   } finally {
@@ -201,7 +204,7 @@ test('new keys in the middle of a transfer: what was not acknowledged is encrypt
   }
 });
 
-test('a transfer that is closed while its chunk waits in a socket does not damage the stream', async () => {
+test('closing a transfer while its chunk is still in a socket buffer does not corrupt the stream', async () => {
   const pair = await pairUp({ streams: 0, keys: someKeys() });
   const proxy = await recorded(pair.port);
   // The proxy runs on this thread, so the chunks stay in its socket for as long as this spins.

@@ -10,7 +10,7 @@ import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/
 import { until } from '../util/until.ts';
 import { RawPeer } from './raw-peer.ts';
 
-test('a peer that joins and stops reading costs one window of staging and slows nobody else', async () => {
+test('a peer that stops reading ties up at most one window of buffers, and does not block other links', async () => {
   const windowBytes = 4 * MIB;
   const stuck = await pairUp({ streams: 0, windowBytes, chunkBytes: 256 * 1024 });
   const busy = await pairUp({ streams: 2 });
@@ -61,7 +61,7 @@ const WRITER = `
   server.listen(workerData.path, () => parentPort.postMessage('listening'));
 `;
 
-test('what a local side writes back is bounded while JavaScript is busy', async () => {
+test("return data from a tunnel's local socket is buffered only up to a limit while the event loop is blocked", async () => {
   const pair = await pairUp({ streams: 1 });
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-return-'));
   const connectPath = join(folder, 'target');

@@ -62,7 +62,7 @@ function killOne(pair: Pair, draw: Draw): void {
   if (alive.length > 1) alive[draw.below(alive.length)]?.close();
 }
 
-test(`pages survive streams killed at random moments, ${REPETITIONS} times, seed ${seed}`, async () => {
+test(`pages arrive intact when streams are killed at random moments, ${REPETITIONS} times, seed ${seed}`, async () => {
   let reinjected = 0;
   let killed = 0;
   for (let index = 0; index < REPETITIONS; index++) {
@@ -98,7 +98,7 @@ test(`pages survive streams killed at random moments, ${REPETITIONS} times, seed
   assert.ok(reinjected > 0, 'no kill ever hit a chunk on its way');
 });
 
-test('what a killed stream had on its way goes over the others', async () => {
+test('chunks in flight on a killed stream are resent over the other streams', async () => {
   const pair = await pairUp({ streams: 2 });
   // Drop everything after the join and the first few chunks, so that some chunks are certain to be
   // lost.
@@ -120,7 +120,7 @@ test('what a killed stream had on its way goes over the others', async () => {
   }
 });
 
-test('a carried byte stream survives its streams, one after the other', async () => {
+test("a tunnelled byte stream arrives intact while the link's streams are killed one after another", async () => {
   const pair = await pairUp({ streams: 4, windowBytes: MIB, chunkBytes: 64 * 1024 });
   const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < 300_000);
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-kills-'));

@@ -52,7 +52,7 @@ const peerOfM = (name: string) => m.peers().find(({ id }) => id === name);
 for (const node of [a, z]) await node.joinGroup(address);
 await until(() => m.groupMembers().every((member) => member.address), 'all said where they listen');
 
-test('a certificate of another cluster is refused, and nobody hears of its host', async () => {
+test("a host with another cluster's certificate cannot join, and is not added to the members or peers", async () => {
   const before = addresses();
   const theirs = await createAuthority();
   const foreigner = await start('x', { authority: theirs });
@@ -61,7 +61,7 @@ test('a certificate of another cluster is refused, and nobody hears of its host'
 });
 
 for (const name of ['a', 'z']) {
-  test(`a newcomer with the name of the host ${name} is refused, and that host keeps its place`, async () => {
+  test(`a new host with the same name as member ${name} is refused, and the member stays connected`, async () => {
     const before = addresses();
     const namesake = await start(name, { disk: `other-${name}` });
     await assert.rejects(namesake.joinGroup(address), {
@@ -73,7 +73,7 @@ for (const name of ['a', 'z']) {
   });
 }
 
-test('an address that answers for somebody else gets no link, and the status says why', async () => {
+test("a member's address that answers with another identity gets no link, and the status shows the reason", async () => {
   await z.stop();
   await start('y', { port: portOfZ });
   await until(() => peerOfM('z')?.problem?.code === 'ERR_DWCP_IDENTITY', 'm finds y out');
@@ -83,7 +83,7 @@ test('an address that answers for somebody else gets no link, and the status say
   );
 });
 
-test('a host comes back at another address, but not from an old disk', async () => {
+test('a host may rejoin from a new address, but halts if started from an old copy of its data directory', async () => {
   await a.stop();
   cpSync(join(folder, 'a'), join(folder, 'old-a'), { recursive: true });
   const [port = 0] = await freePorts(1);

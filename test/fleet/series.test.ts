@@ -4,7 +4,7 @@ import { Registry } from 'prom-client';
 import { addFleetSeries } from '../../src/agent/telemetry/fleet.ts';
 import type { GroupMember } from '../../src/api.ts';
 
-test('staleness is the age of the oldest record of a host that is not dead, at every scrape', async () => {
+test('the staleness metric is the age of the oldest host record, ignoring dead hosts, at every scrape', async () => {
   const members = [
     { health: 'alive', record: { ageMs: 1_000, isStale: false } },
     { health: 'suspect', record: { ageMs: 31_500, isStale: true } },

@@ -58,7 +58,7 @@ async function giveVote(host: string): Promise<void> {
   assert.equal(node.owners().length, VMS);
 }
 
-test('a snapshot comes as bulk state, compressed, and leaves no file behind', async (context) => {
+test('a Raft snapshot is sent to a new voter as one compressed bulk transfer, whose files are then removed', async (context) => {
   const published = context.mock.method(StateFacade.prototype, 'publish');
   const written = context.mock.method(ReplicaDisk.prototype, 'write');
   await fleet.start('b');
@@ -76,7 +76,7 @@ test('a snapshot comes as bulk state, compressed, and leaves no file behind', as
   );
 });
 
-test('bytes that are not the snapshot are dropped, and chunks follow', async (context) => {
+test('a Raft snapshot whose bulk transfer is corrupt is discarded and sent again in chunks', async (context) => {
   const { read } = StateFacade.prototype;
   const spoiled = context.mock.method(
     StateFacade.prototype,
@@ -90,7 +90,7 @@ test('bytes that are not the snapshot are dropped, and chunks follow', async (co
   assert.equal(spoiled.mock.callCount(), 1);
 });
 
-test('a host that cannot store bulk state gets chunks', async (context) => {
+test('a host that cannot store a bulk transfer receives the Raft snapshot in chunks', async (context) => {
   const published = context.mock.method(StateFacade.prototype, 'publish');
   await fleet.start('d');
   writeFileSync(shelfOf('d'), 'no folder');
@@ -100,7 +100,7 @@ test('a host that cannot store bulk state gets chunks', async (context) => {
   });
 });
 
-test('a host that knows no bulk state gets chunks, as the first release does', async (context) => {
+test('a host without bulk transfers, like the first release, receives the Raft snapshot in chunks', async (context) => {
   const published = context.mock.method(StateFacade.prototype, 'publish');
   context.mock.method(StateCarrier.prototype, 'serving', (open: OpenRaftLog) => open);
   await fleet.start('e');

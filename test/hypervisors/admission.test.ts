@@ -20,7 +20,7 @@ const dataDir = fs.mkdtempSync(join(tmpdir(), 'dwcp-admission-'));
 const [file, absent] = [join(dataDir, 'disk'), join(dataDir, 'absent')];
 after(() => fs.rmSync(dataDir, { recursive: true, force: true }));
 
-test('a host refuses to boot a VM for which it lacks something, and names that', async () => {
+test('a host refuses to boot a VM whose file, bridge, user or CPU feature it lacks, and names what is missing', async () => {
   const check = (args: string) => checkBoot({ dataDir, qemu: testQemu() }, 'vm', args.split(' '));
   fs.writeFileSync(file, 'data');
   await check(`-drive file=${file},format=raw -cpu qemu64,+avx512f`);
@@ -39,13 +39,13 @@ test('a host refuses to boot a VM for which it lacks something, and names that',
     await assert.rejects(check(args), message, args);
 });
 
-test('only a migration offers to copy a missing disc', async () => {
+test('the hint for a missing CD image suggests copying it for a migration, and ejecting it for a start', async () => {
   const needs = [{ kind: 'file', use: 'disc', path: absent }] as const;
   await assert.rejects(requireNeeds(needs, 'check'), { hint: /--disks auto/ });
   await assert.rejects(requireNeeds(needs, 'start'), { hint: /eject it\.$/ });
 });
 
-test('a target may grow, but not be removed, replaced or truncated', () => {
+test('the destination image of a disk copy may grow, but its removal, replacement or truncation is an error', () => {
   const replace = (): void => {
     fs.copyFileSync(file, absent);
     fs.renameSync(absent, file);
@@ -60,7 +60,7 @@ test('a target may grow, but not be removed, replaced or truncated', () => {
   }
 });
 
-test('a call that throws in a later step fails only its own operation', async () => {
+test('an exception in a later step of an asynchronous operation fails that operation, not the process', async () => {
   const clock = systemClock();
   function* steps(): Steps<void> {
     yield* sleep(clock, 0);
@@ -72,7 +72,7 @@ test('a call that throws in a later step fails only its own operation', async ()
   );
 });
 
-test("a volume that a site's hook may activate is a warning, except at a cutover", () => {
+test("a missing volume that a site's hook may still activate is a warning, but an error at cutover", () => {
   const need = { kind: 'file', use: 'disk', path: absent } as const;
   const unmet = [{ need, problem: 'it is missing', hint: '', isUncertain: true }];
   assert.match(String(judgeNeeds(unmet, 'migration')), /it is missing/);

@@ -33,7 +33,7 @@ writeFileSync(join(vms, 'leaks.qcow2'), overlayOf(secret));
 writeFileSync(join(vms, 'web.qcow2'), overlayOf('base.raw'));
 writeFileSync(join(vms, 'web.vmdk'), '# Disk DescriptorFile\nversion=1\n');
 
-test('an ordinary VM passes with only its directory listed', () => {
+test('an ordinary VM passes the file allow-list when only its own directory is listed', () => {
   const args = [
     `-drive id=root,file=${vms}/web.qcow2,format=qcow2 -drive file=${vms}/leaks.qcow2,format=raw`,
     '-drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE.fd -bios bios.bin',
@@ -45,7 +45,7 @@ test('an ordinary VM passes with only its directory listed', () => {
   assert.doesNotThrow(() => checkDefinedFiles(host, 'web', args));
 });
 
-test('a file outside the list is refused in every spelling, but only if there is a list', () => {
+test('a file outside the allow-list is refused in every QEMU option syntax, and accepted if no list is set', () => {
   for (const line of [
     secret,
     `-drive file=${secret}`,
@@ -72,7 +72,7 @@ test('a file outside the list is refused in every spelling, but only if there is
   }
 });
 
-test('the list also covers the TPM state, pid file and working directory of an arriving VM', () => {
+test('the allow-list also covers the TPM state, pid file and working directory of an incoming VM', () => {
   const arrive = (launch: object) => () =>
     checkArrivingFiles(host, {
       kind: 'qemu',

@@ -4,7 +4,7 @@ import { consoleOf } from '../../src/hypervisors/qemu/consoles/arguments.ts';
 import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/passwords.ts';
 import { counterpartOf } from '../../src/hypervisors/vmm/host/addresses.ts';
 
-test('a console that moves up by one port keeps its other settings', () => {
+test('a VNC or SPICE option that is rewritten to the next port keeps its other settings', () => {
   for (const [name, value, moved] of [
     ['vnc', ':1,password', ':2,password'],
     ['vnc', '[fd00::1]:1,to=5,websocket=on', '[fd00::1]:2,websocket=[fd00::1]:5702'],
@@ -20,7 +20,7 @@ test('a console that moves up by one port keeps its other settings', () => {
   }
 });
 
-test("an address becomes this host's in the same network, and otherwise loopback", () => {
+test("a console's listen address maps to this host's address in the same subnet, or else to loopback", () => {
   const cidrs = ['10.0.0.2/8', '10.1.0.2/24', '203.0.113.2/24', 'fd00::2/64', 'fe80::2/64'];
   const own = cidrs.map((cidr) => ({ cidr }));
   assert.deepEqual(
@@ -31,7 +31,7 @@ test("an address becomes this host's in the same network, and otherwise loopback
   );
 });
 
-test('a console with a password gets a warning that says what becomes of it', () => {
+test("a console with a password gets a warning that it will be locked or reset to the command line's password", () => {
   for (const [option, value, warning] of [
     ['-vnc', ':1,password=on', /locked/],
     ['-display', 'vnc=unix:/run/vnc,password', /locked/],

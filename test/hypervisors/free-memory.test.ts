@@ -64,7 +64,7 @@ function plant(root: string, path: string, text: string): void {
   writeFileSync(join(root, path), text);
 }
 
-test('what any VM of the host was promised and has not touched is no room, whoever started it', () => {
+test('RAM that any VM on the host has not touched yet does not count as free, even if dwcp did not start the VM', () => {
   const managed = '-name guest=web -machine q35 -m size=8388608k -display none'.split(' ');
   const modules = [
     ...['-m', '2G,slots=2,maxmem=8G', '-object', 'memory-backend-ram,id=m0,size=3G'],
@@ -80,7 +80,7 @@ test('what any VM of the host was promised and has not touched is no room, whoev
   assert.equal(freeMemoryBytes(root), (100 - 5 - 0 - 5 - 1) * GIB);
 });
 
-test("a VM's mappings are searched until its RAM file is found, and again if that is gone", () => {
+test("a VM's RAM file is looked up in its mappings until found, then cached until its descriptor changes", () => {
   const backend = ['-object', 'memory-backend-file,id=ram,size=1M,share=on,mem-path=/dev/shm'];
   const args = ['qemu-system-x86_64', ...backend, '-machine', 'q35,memory-backend=ram'];
   const root = host(1, [{ args, touchedGib: 0 }]);
@@ -105,7 +105,7 @@ test("a VM's mappings are searched until its RAM file is found, and again if tha
   assert.equal(untouchedKib(), 512, 'another file has its descriptor');
 });
 
-test('VMs with huge pages take those, and no other memory', () => {
+test('a VM backed by huge pages does not reduce the free ordinary memory', () => {
   const backend = 'memory-backend-memfd,id=ram,size=8G,share=on,hugetlb=on,hugetlbsize=2M';
   const args = ['qemu-system-x86_64', '-m', '8G', '-object', backend];
   const machine = ['-machine', 'q35,memory-backend=ram'];
@@ -113,7 +113,7 @@ test('VMs with huge pages take those, and no other memory', () => {
   assert.equal(freeMemoryBytes(root), 4 * GIB);
 });
 
-test('free huge pages are room for a guest that uses them, and for no other', () => {
+test('free huge pages count as free memory only for a VM that uses huge pages', () => {
   const root = plantPool(host(4), { freeGib: 20, reservedGib: 4 });
   assert.equal(lacksMemory('db', HUGE(16), { root }), null);
   assert.equal(capacityBytes({ root }), 20 * GIB);
@@ -126,7 +126,7 @@ test('free huge pages are room for a guest that uses them, and for no other', ()
   );
 });
 
-test('a guest that lacks huge pages is told how many, and where they are made', () => {
+test('the refusal of a VM for lack of huge pages says how many are missing and which sysfs file adds them', () => {
   const root = plantPool(host(64), { freeGib: 1 });
   const refusal = lacksMemory('db', HUGE(2), { root });
   assert.match(refusal?.message ?? '', /2\.0 GiB in huge pages of 2\.0 MiB, and 1\.0 GiB of these/);
@@ -134,12 +134,12 @@ test('a guest that lacks huge pages is told how many, and where they are made', 
   assert.equal(lacksMemory('db', HUGE(2), { root: host(64) })?.code, 'ERR_DWCP_NO_ROOM');
 });
 
-test('a kernel that makes huge pages when they are asked for has room for them', () => {
+test('huge pages that the kernel can allocate on demand count as free', () => {
   const root = plantPool(host(64), { freeGib: 0, onDemandGib: 8 });
   assert.equal(lacksMemory('db', HUGE(8), { root }), null);
 });
 
-test('what a migration is about to fill is no room, until it lets go of it', () => {
+test('memory reserved for an incoming migration does not count as free until the reservation is released', () => {
   const root = host(100);
   const release = reserveMemory(50 * GIB);
   const reservedBytes = 100 * GIB - freeMemoryBytes(root);
@@ -149,7 +149,7 @@ test('what a migration is about to fill is no room, until it lets go of it', () 
   assert.equal(freeMemoryBytes(root), 100 * GIB);
 });
 
-test('overcommit adds a share of the memory outside huge pages, and a refusal names it', () => {
+test('memoryOvercommit adds a share of the non-huge-page memory to the capacity, and a refusal mentions it', () => {
   const root = host(0, [{ args: ['qemu-system-x86_64', '-m', '100G'], touchedGib: 10 }]);
   const fields = Object.entries({ MemTotal: 120, Hugetlb: 20, MemAvailable: 80 });
   plant(

@@ -42,7 +42,7 @@ function plan(chain: readonly object[], facts: Partial<HandoverFacts> = {}): Pro
   return promised((done) => runDialogue({ execute }, planHandover({ ...usual, ...facts }), done));
 }
 
-test('every file that QEMU does not flush is flushed, unless it is copied or temporary', async () => {
+test('the handover flushes every disk file that QEMU never flushes, except copied and temporary files', async () => {
   const unsafe = (file: string, ro = false) => ({ drv: 'file', file, ro, ...UNSAFE });
   const nodes = [unsafe('/top'), unsafe('/base', true), unsafe('/copy'), unsafe('/tmp/vl.AB12cd')];
   const { files } = await plan([...nodes, { drv: 'file', file: '/safe' }], {
@@ -52,11 +52,11 @@ test('every file that QEMU does not flush is flushed, unless it is copied or tem
   await assert.rejects(plan(nodes, { mayPostcopy: true }), /post-copy: QEMU never flushes \/top/);
 });
 
-test("a cache inside QEMU that it never flushes is refused, without showing Ceph's key", async () => {
+test('a Ceph disk whose cache QEMU never flushes is refused, and the error names only its pool and image', async () => {
   await assert.rejects(plan([{ ...RBD, ...UNSAFE }]), /writes to vms\/web and never flushes/);
 });
 
-test('the source lingers only where an empty write cannot take the lock', async () => {
+test("the source QEMU is kept after the handover only if the destination cannot take Ceph's lock by an empty write", async () => {
   const tops = [{ drv: 'raw' }, { drv: 'luks' }, { drv: 'raw', detect_zeroes: 'unmap' }];
   for (const [at, top] of tops.entries()) {
     const { releases, lingers, warnings } = await plan([top, RBD]);
@@ -98,25 +98,33 @@ async function released(t: TestContext) {
 
 const asRoot = { skip: process.getuid?.() !== 0 && 'tracing another process needs root' };
 
-test('killing dwcp-release leaves every thread frozen', asRoot, async (t) => {
-  const { id, status, tracer } = await released(t);
-  process.kill(tracer, 'SIGKILL');
-  await until(() => status('State') === 'T', 'the Ceph thread is stopped again');
-  assert.ok(allThreadsStopped(id));
-});
+test(
+  'killing the dwcp-release helper leaves every thread of the frozen process stopped',
+  asRoot,
+  async (t) => {
+    const { id, status, tracer } = await released(t);
+    process.kill(tracer, 'SIGKILL');
+    await until(() => status('State') === 'T', 'the Ceph thread is stopped again');
+    assert.ok(allThreadsStopped(id));
+  },
+);
 
-test('dwcp-release ends when the process is thawed or killed', asRoot, async (t) => {
-  const thawed = await released(t);
-  thaw(thawed.id);
-  await thawed.ended();
-  await thawed.echo();
-  assert.equal(allThreadsStopped(thawed.id), false);
-  const killed = await released(t);
-  await promised<void>((done) => kill(killed.id, done));
-  await killed.ended();
-});
+test(
+  'the dwcp-release helper exits when the frozen process is thawed or killed',
+  asRoot,
+  async (t) => {
+    const thawed = await released(t);
+    thaw(thawed.id);
+    await thawed.ended();
+    await thawed.echo();
+    assert.equal(allThreadsStopped(thawed.id), false);
+    const killed = await released(t);
+    await promised<void>((done) => kill(killed.id, done));
+    await killed.ended();
+  },
+);
 
-test("the wait for Ceph to forget a process does not depend on the clock's origin", async () => {
+test("the wait for Ceph to drop an exited client does not depend on the clock's starting value", async () => {
   let nowUs = 7e9;
   const handover = new QemuHandover({
     vm: 'web',

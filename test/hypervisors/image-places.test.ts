@@ -8,7 +8,7 @@ import { RealInspector } from '../../src/hypervisors/qemu/real/inspector.ts';
 import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { writeTpmRecord } from '../../src/hypervisors/qemu/tpm/record.ts';
 
-test("the places of a VM's images are read again when a record changes, and only then", (t) => {
+test("the locations of a VM's disk images and TPM state are cached until one of the VM's records changes", (t) => {
   const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-places-'));
   t.after(() => rmSync(runDirectory, { recursive: true }));
   const run = new RunRecords(runDirectory);

@@ -14,7 +14,7 @@ import { applySettings } from '../../src/protocols/vmm/settings.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
 
-test('a snapshot sends each distinct query once, and the next snapshot asks again', async () => {
+test('one inspection of QEMU sends each distinct query once, and the next inspection sends it again', async () => {
   let asked = 0;
   const qmp = { ask: async <T>(): Promise<T> => ++asked as T };
   const { ask } = snapshotOf(qmp);
@@ -23,7 +23,7 @@ test('a snapshot sends each distinct query once, and the next snapshot asks agai
   assert.equal(await snapshotOf(qmp).ask('qom-list', { path: '/objects' }), 3);
 });
 
-test("a file's fingerprint covers the samples that every release takes", async (t) => {
+test("an image's fingerprint hashes its size and the same sampled ranges as in earlier releases", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-samples-'));
   t.after(() => rmSync(folder, { recursive: true }));
   for (const sizeBytes of [0, 1, 65_537, 5_000_001]) {
@@ -36,7 +36,7 @@ test("a file's fingerprint covers the samples that every release takes", async (
   }
 });
 
-test('a kernel that was hashed ahead is not read again, even after one that is missing', async () => {
+test('a kernel that was hashed in advance is not read again, even if an earlier boot file is missing', async () => {
   const kernel = '/bin/bash';
   const readBytes = (): number => Number(/\d+/.exec(readFileSync('/proc/self/io', 'utf8')));
   await hashBootFiles({ args: ['-initrd', '/no/such/file', '-kernel', kernel], folder: '/' });
@@ -45,7 +45,7 @@ test('a kernel that was hashed ahead is not read again, even after one that is m
   assert.ok(readBytes() - before < statSync(kernel).size / 2);
 });
 
-test('only the settings that differ are sent to QEMU', async () => {
+test("only the migration capabilities and parameters that differ from QEMU's current ones are sent to it", async () => {
   const answers: Readonly<Record<string, unknown>> = {
     'query-migrate-capabilities': ['events', 'xbzrle'].map((capability) => {
       return { capability, state: true };

@@ -84,7 +84,7 @@ describe('the Linux guest', () => {
     });
   }
 
-  it('counts without a gap about 50 times a second and finds its memory as it left it', async () => {
+  it('counts about 50 times a second without skipping a number, and reports no memory corruption', async () => {
     await counted(200);
     const all = counts();
     assert.deepEqual(
@@ -117,7 +117,7 @@ describe('the Linux guest', () => {
     assert.ok(share >= 0.75, `only ${(100 * share).toFixed(1)} % of RAM is filled`);
   });
 
-  it('dirties pages at the asked rate, told once in 50 counts', async () => {
+  it('dirties pages at the requested rate, and reports its total every 50 ticks', async () => {
     await counted(200);
     const [first = 0, ...rest] = numbers(/^dirtied (\d+)$/, 10);
     const workedMs = gapsMs()
@@ -130,7 +130,7 @@ describe('the Linux guest', () => {
     );
   });
 
-  it('says so when one page is as it was a second ago', async () => {
+  it('reports a bad page when one page is reverted to its contents of a second ago', async () => {
     await counted(100);
     const { qmpPath } = running ?? assert.fail('no QEMU');
     const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });

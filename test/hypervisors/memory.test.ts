@@ -44,7 +44,7 @@ async function worksOn(guest: Guest): Promise<void> {
   await until(async () => (await report(guest)).operations >= operations + 2, 'the guest works');
 }
 
-test('a frozen guest stands still, shows the gap to itself, and keeps its invariant', async () => {
+test('a test VM that is frozen and thawed stops all threads, measures the pause and keeps its memory consistent', async () => {
   const guest = await startGuest(10 * 2 ** 20);
   // The guest measures a gap only if it has an operation before and after it.
   await worksOn(guest);
@@ -61,7 +61,7 @@ test('a frozen guest stands still, shows the gap to itself, and keeps its invari
 });
 
 for (const afterMs of [0, 1, 5]) {
-  test(`an abort ${afterMs} ms after the stop began leaves the guest running`, async () => {
+  test(`aborting a migration ${afterMs} ms after stop-and-copy began leaves the VM running`, async () => {
     const guest = await startGuest(10 * 2 ** 20);
     const sender = { send: () => {}, close: () => {}, counters: () => ({}) };
     const link = { sendPages: () => sender } as unknown as BulkLink;
@@ -92,7 +92,7 @@ for (const afterMs of [0, 1, 5]) {
   });
 }
 
-test('a guest outlives its agent and is adopted again, but only as the same process', async () => {
+test('a VM keeps running without its agent, and is adopted again only if pid and start time both match', async () => {
   const guest = await startGuest(0);
   const { reference } = guest;
   guest.detach();
@@ -106,14 +106,14 @@ test('a guest outlives its agent and is adopted again, but only as the same proc
   assert.ok(!isAlive(reference), 'killed means gone');
 });
 
-test('a guest whose agent died before writing its file is an orphan too', async () => {
+test('a VM process whose agent died before writing its pid file is removed as an orphan', async () => {
   const { reference } = await startGuest(0);
   rmSync(reference.socketPath.replace(/sock$/, 'pid'));
   await ask((done) => hypervisor.removeOrphans(new Set(), done));
   assert.ok(!isAlive(reference));
 });
 
-test('a guest that was recorded as a VM is no orphan, even without its record', async () => {
+test('a process that was marked as a managed VM is not removed as an orphan, even without its record', async () => {
   const guest = await startGuest(0);
   hypervisor.protect?.(guest.reference);
   await ask((done) => hypervisor.removeOrphans(new Set(), done));
@@ -122,7 +122,7 @@ test('a guest that was recorded as a VM is no orphan, even without its record', 
   assert.ok(hasSurvived);
 });
 
-test('orphans are found and removed, except those that are still wanted', async () => {
+test('orphan clean-up kills the VM processes that are not on the list to keep, and only those', async () => {
   const [kept, orphan] = [await startGuest(0), await startGuest(0)];
   const keep = new Set([kept.reference.socketPath]);
   const removed = await ask<readonly string[]>((done) => hypervisor.removeOrphans(keep, done));
@@ -132,7 +132,7 @@ test('orphans are found and removed, except those that are still wanted', async 
   await ask<void>((done) => kept.kill(done));
 });
 
-test('a starved guest is awaited, and is told to resume only once', async () => {
+test('when a resume times out on a CPU-starved VM, its state is polled and the resume is not sent again', async () => {
   const late = failed(new DwcpError('ERR_DWCP_TIMEOUT', 'no answer'));
   const answers = [late, late, succeeded(true)];
   const asked: string[] = [];

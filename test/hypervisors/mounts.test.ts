@@ -25,7 +25,7 @@ function check(settings: unknown, files: Readonly<Record<string, string>>): Prom
   });
 }
 
-test('a file below a mount that is down is refused, however the VM names it', async () => {
+test("a file under an unmounted mount point is refused, however the VM's configuration refers to it", async () => {
   const pool = { '/etc/libvirt/storage/p.xml': `<pool><path>${root}/vms</path></pool>` };
   for (const text of [
     IMAGE,
@@ -41,7 +41,7 @@ test('a file below a mount that is down is refused, however the VM names it', as
   }
 });
 
-test('a mount counts however it is configured', async () => {
+test('a required mount is recognized from fstab, a systemd mount unit or a libvirt storage pool', async () => {
   const unit = { '/etc/systemd/system/x.mount': `[Mount]\nWhere=${root}/vms\n` };
   await assert.rejects(check(IMAGE, unit), REFUSED);
   const pool = {
@@ -55,20 +55,20 @@ test('a mount counts however it is configured', async () => {
   );
 });
 
-test('neither a mounted parent nor a failing automount stands in for the mount', async () => {
+test('a required mount is not satisfied by a mounted parent directory or by a failing automount', async () => {
   for (const mounted of [`x ${root} ext4`, `systemd-1 ${root}/vms autofs`]) {
     await assert.rejects(check(IMAGE, { ...FSTAB, '/proc/self/mounts': mounted }), REFUSED);
   }
 });
 
-test('a mount that is up, or that the VM does not need, is no obstacle', async () => {
+test('the mount check passes if the mount point is mounted, or if the VM has no file under it', async () => {
   const up = { '/proc/self/mounts': `systemd-1 ${root}/vms autofs\nnas:/vms ${root}/vms nfs4` };
   await assert.doesNotReject(check(IMAGE, { ...FSTAB, ...up }));
   await assert.doesNotReject(check(IMAGE, { '/etc/fstab': `x ${root}/link nfs`, ...up }));
   await assert.doesNotReject(check([`${root}/vms2/a.qcow2`, `nfs://nas${IMAGE}`], FSTAB));
 });
 
-test('a mount that no table lists counts once a VM has used it, until it is forgotten', async () => {
+test('an unconfigured mount becomes required once a VM has used it, until its record is deleted', async () => {
   const table = `x / ext4\nx ${root} ext4\nx ${root}/vms zfs\nx ${root}/idle zfs\nx /dev devtmpfs`;
   await used.remember([IMAGE, '/dev/null'], { readText: () => table, names: () => [] });
   assert.deepEqual(used.list(), [`${root}/vms`]);

@@ -30,7 +30,9 @@ for line in sys.stdin:
 
 for (const hasOwnTables of [false, true]) {
   const steps = hasOwnTables ? 'two steps' : 'one step';
-  test(`a scan in ${steps} finds exactly the written pages`, { skip: needsRoot }, async (t) => {
+  test(`a dirty-page scan of another process in ${steps} finds exactly the written pages`, {
+    skip: needsRoot,
+  }, async (t) => {
     const writer = spawn('python3', ['-c', WRITER], { stdio: ['pipe', 'pipe', 'inherit'] });
     t.after(() => writer.kill('SIGKILL'));
     const lines = createInterface({ input: writer.stdout })[Symbol.asyncIterator]();

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ownTurn } from '../../src/hypervisors/own-turn.ts';
 
-test('work that becomes ready together runs in order, and the event loop turns in between', async () => {
+test('tasks that become ready together run in order, each in its own event loop iteration', async () => {
   const seen: string[] = [];
   let turns = 0;
   const work = async (name: string): Promise<void> => {

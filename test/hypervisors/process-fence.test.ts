@@ -26,7 +26,7 @@ function stateOf(pid: number): string | undefined {
   return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[0];
 }
 
-test('a process is there, can be stopped and killed while any of its threads lives', async () => {
+test('a process whose main thread has exited still counts as alive, and can be frozen and killed', async () => {
   const child = spawn('python3', ['-c', HEADLESS], { stdio: ['ignore', 'pipe', 'inherit'] });
   const { pid } = child;
   assert.ok(pid !== undefined);
@@ -58,7 +58,7 @@ print(child.pid if ctypes.CDLL(None).ptrace(0x4206, child.pid, 0, 0) == 0 else 0
 child.wait()
 `;
 
-test('a traced process is refused by the name of its tracer', async (t) => {
+test("freezing a process that is being traced fails with an error that gives the tracer's pid", async (t) => {
   const tracer = spawn('python3', ['-c', TRACING], { stdio: ['pipe', 'pipe', 'inherit'] });
   t.after(() => tracer.stdin.end());
   const pid = Number(String((await once(tracer.stdout, 'data'))[0]));

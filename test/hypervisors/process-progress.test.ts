@@ -32,7 +32,7 @@ function verdict(t: TestContext, work: (seconds: number) => readonly [number, nu
   return said;
 }
 
-test('a process is awaited while it computes or its memory changes, for at most an hour', (t) => {
+test('the wait for a process continues while it uses CPU or its memory size changes, for at most an hour', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const busy = (seconds: number): number => 100 * Math.min(seconds, 300);
   const afterFiveMinutes = 'stalled after 320 s and 60 reports';
@@ -82,7 +82,7 @@ async function slowQemu(t: TestContext) {
   return { launching, pid, reports, advance };
 }
 
-test('a QEMU outlives 20 s while it grows, and is gone when its hang is reported', async (t) => {
+test('a starting QEMU gets more than 20 s while its memory grows, and is killed before its hang is reported', async (t) => {
   const { launching, pid, reports, advance } = await slowQemu(t);
   for (let look = 0; look < 6; look++) await advance();
   assert.equal(reports.length, 6);
@@ -91,14 +91,14 @@ test('a QEMU outlives 20 s while it grows, and is gone when its hang is reported
   assert.equal(identifyProcess(pid), null);
 });
 
-test('a start that is abandoned fails at once', async (t) => {
+test('abandoning a slow QEMU start fails the launch immediately', async (t) => {
   const { launching, reports, advance } = await slowQemu(t);
   await advance();
   reports[0]?.abandon?.();
   await assert.rejects(launching, /because it was killed/);
 });
 
-test('a dry run allocates no RAM ahead', () => {
+test("a dry run turns off RAM preallocation and locking in QEMU's arguments", () => {
   const ahead =
     '-mem-prealloc -overcommit mem-lock=on -object memory-backend-ram,prealloc=on -object {"prealloc":true}';
   assert.equal(

@@ -6,7 +6,7 @@ import {
   portableArguments,
 } from '../../src/hypervisors/qemu/launch-arguments.ts';
 
-test('what belongs to one process on one host does not travel, and its folder becomes a name', () => {
+test('portable QEMU arguments omit host- and process-specific options, and replace the run directory by @RUN@', () => {
   const args = [
     ...['-machine', 'q35', '-S', '-incoming', 'defer', '-qmp', 'unix:/run/x/qmp,server=on'],
     ...['--monitor', 'stdio', '-daemonize', '-pidfile', '/run/x/pid', '-L', '/usr/share/qemu'],
@@ -17,7 +17,7 @@ test('what belongs to one process on one host does not travel, and its folder be
   ]);
 });
 
-test('a source that asks the destination to run a program or to drop its guard is refused', () => {
+test('QEMU arguments from a peer are refused if they are malformed, run a program or weaken the sandbox', () => {
   const hostile: readonly unknown[] = [
     undefined,
     'text',
@@ -45,7 +45,7 @@ test('a source that asks the destination to run a program or to drop its guard i
   assert.deepEqual(checkPeerArguments(checkArguments(honest)), honest);
 });
 
-test('a monitor takes its chardev along in every spelling, unless a device shares that chardev', () => {
+test('removing a monitor option in any syntax also removes its chardev, unless a device shares the chardev', () => {
   const monitors = [
     ['-mon', 'chardev=c,mode=control'],
     ['-qmp', 'chardev:c'],
@@ -60,7 +60,7 @@ test('a monitor takes its chardev along in every spelling, unless a device share
   }
 });
 
-test('a tap without scripts is accepted in both spellings', () => {
+test("a peer's tap option is accepted with either script=no or an empty script=", () => {
   const current = ['-netdev', 'type=tap,id=n,script=,downscript=', '-append', 'a,script=no'];
   assert.deepEqual(checkPeerArguments(current), current);
   const old = ['-netdev', 'tap,id=n,script=no,downscript=no', '-append', 'a,script=no'];

@@ -33,7 +33,7 @@ const VM: VmDefinition = {
   drives: [],
 };
 
-test('a command line is read and written back, whatever its values look like', () => {
+test('a QEMU command line survives parsing and formatting, including escaped commas and JSON values', () => {
   const args = ['-S', '-machine', 'q35', '-drive', 'file=a,,b=c,format=raw', '-append', 'a b=c'];
   assert.deepEqual(writeCommandLine(readCommandLine(args)), args);
   assert.deepEqual(writeCommandLine(readCommandLine(['--usb', 'disk.img'])), [
@@ -47,7 +47,7 @@ test('a command line is read and written back, whatever its values look like', (
   assert.equal(String(json.with({ drive: 'e' })), '{"driver":"scsi-hd","lun":1,"drive":"e"}');
 });
 
-test('a drive that the command line leaves without a name is found under the one that QEMU gives it', () => {
+test('a drive without an id on the command line is matched by the name that QEMU generates for it', () => {
   const drive = (name: string, file: string | null): VmDefinition['drives'][number] => ({
     name,
     device: null,
@@ -81,7 +81,7 @@ test('a drive that the command line leaves without a name is found under the one
   );
 });
 
-test('two definitions differ by the first thing that an operator would name', () => {
+test('comparing two VM definitions describes the first difference, and ignores generated names and unused drives', () => {
   assert.equal(differenceBetween(VM, VM), null);
   const disk = { name: 'd0', device: '/machine/peripheral/disk', isRemovable: false };
   const withDisk = { ...VM, drives: [{ ...disk, medium: medium('/a.raw') }] };
@@ -110,7 +110,7 @@ test('two definitions differ by the first thing that an operator would name', ()
   assert.equal(differenceBetween(withDisk, renamed), null);
 });
 
-test('what a peer sends for a definition is checked before anybody reads it', () => {
+test('a VM definition from a peer is validated, and a malformed one is rejected', () => {
   assert.deepEqual(asDefinition(JSON.parse(JSON.stringify(VM))), VM);
   for (const bad of [
     undefined,

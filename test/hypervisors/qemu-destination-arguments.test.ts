@@ -73,7 +73,7 @@ async function destinationOf(
   return { difference: differenceBetween(vm, found), text: args.join(' ') };
 }
 
-test('a destination QEMU has what was plugged, ejected and snapshotted while its VM ran', async () => {
+test('a destination QEMU reflects the hot-plugs, ejects and disk snapshots made while the VM ran', async () => {
   const [first, second, third] = [image('first.raw'), image('second.raw'), image('third.raw')];
   const argv = [
     ...[...MACHINE, '-drive', `file=${first},format=raw,if=none,id=d0`],
@@ -169,7 +169,7 @@ test('a destination QEMU has the memory that was plugged in, in the same slots a
   qmp.close();
 });
 
-test('what was plugged in and no word can stand for is refused by name', async () => {
+test('a hot-plugged device that cannot be expressed as a QEMU argument is refused, and the error names it', async () => {
   const argv = ['-machine', 'nvdimm=on'];
   const vm = await start('module', [...MACHINE, ...argv]);
   const [, qmp] = vm;
@@ -182,7 +182,7 @@ test('what was plugged in and no word can stand for is refused by name', async (
   qmp.close();
 });
 
-test('devices keep their places when a neighbour was unplugged', async () => {
+test('devices keep their bus addresses at the destination after a neighbouring device was unplugged', async () => {
   const devices = ['qemu-xhci', 'usb-tablet,id=t0', 'usb-tablet,id=t1'];
   devices.push('virtio-scsi-pci,id=scsi', 'scsi-cd,id=c0', 'scsi-cd,id=c1');
   const argv = [...MACHINE, ...devices.flatMap((device) => ['-device', device])];
@@ -201,7 +201,7 @@ test('devices keep their places when a neighbour was unplugged', async () => {
   assert.match(text, /id=scsi\S*,addr=0x/);
 });
 
-test('a destination QEMU drops the page cache of a disk, also where its VM was spared that', async () => {
+test("a destination QEMU drops a disk's page cache even if the source had drop-cache=off", async () => {
   const drive = `file=${image('copied.raw')},format=raw,if=virtio`;
   const argv = [...MACHINE, '-drive', `${drive},file.drop-cache=off`];
   const { difference, text } = await destinationOf('dropping', await start('spared', argv), argv);
@@ -210,7 +210,7 @@ test('a destination QEMU drops the page cache of a disk, also where its VM was s
   assert.doesNotMatch(text, /drop-cache/);
 });
 
-test('the generation id stays, however the vmgenid device was written', async () => {
+test('the VM generation id is the same at the destination, for every syntax of the vmgenid device', async () => {
   const devices = ['vmgenid', 'vmgenid,guid=auto,id=g', '{"driver":"vmgenid","guid":"auto"}'];
   for (const [index, device] of devices.entries()) {
     const argv = [...MACHINE, '-device', device];

@@ -45,7 +45,7 @@ async function cpuOf(...args: string[]): Promise<GuestCpu> {
   return (await withQemu(args, readGuestCpu)) ?? assert.fail('no CPU');
 }
 
-test('a guest has the features that were asked for and that its host provides', async () => {
+test("a VM's CPU has the requested features that the host supports, and no feature that the host lacks", async () => {
   const cpu = await cpuOf('-cpu', 'qemu64,+popcnt,-cx16,+avx512f');
   const has = ['popcnt', 'cx16', 'avx512f'].map((name) => cpu.features.includes(name));
   assert.deepEqual(has, [true, false, false]);
@@ -57,7 +57,7 @@ test('a guest has the features that were asked for and that its host provides', 
   );
 });
 
-test("a better CPU is masked down to the source's, even where -cpu asks for the feature", async () => {
+test("a destination CPU with more features is masked to match the source's, even if -cpu requests them", async () => {
   const wanted = await cpuOf(
     '-cpu',
     'qemu64,-cx16,family=6',
@@ -80,7 +80,7 @@ test("a better CPU is masked down to the source's, even where -cpu asks for the 
   assert.deepEqual(maskingArguments([], wanted, wanted), []);
 });
 
-test('fewer physical address bits are refused, and more are hidden', () => {
+test("a destination with fewer physical address bits is refused, and one with more is limited to the source's", () => {
   const cpu = { model: 'host', type: 'host-x86_64-cpu', features: [], identity: {} };
   const [narrow, wide] = [
     { ...cpu, hostAddressBits: 39 },
@@ -96,12 +96,12 @@ test('fewer physical address bits are refused, and more are hidden', () => {
   ]);
 });
 
-test('a source of an earlier release sends no CPU, no RAM blocks and no settings', () => {
+test('the CPU, RAM blocks and settings default to empty when a source of an earlier release omits them', () => {
   const { cpu, ramBlocks, settings } = readDestinationTerms({ args: [] });
   assert.deepEqual([cpu, ramBlocks, settings], [null, {}, null]);
 });
 
-test('a QEMU that does not run leaves the features unknown', async () => {
+test("the host's CPU features are reported as unknown if QEMU is missing or fails to start", async () => {
   assert.deepEqual(await hostCpuFeatures({ binary: join(folder, 'none'), args: [], env: {} }), {});
   assert.deepEqual(await hostCpuFeatures({ ...testQemu(), args: ['-no-such'] }), {});
 });

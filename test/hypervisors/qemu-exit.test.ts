@@ -15,7 +15,7 @@ import { until } from '../util/until.ts';
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-exit-'));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
-test('a QEMU whose socket closes before its process has ended is still noticed to be gone', async () => {
+test('the exit of a QEMU is reported once, even if its QMP socket closes before the process ends', async () => {
   const qmpPath = join(folder, 'qmp');
   const connections: Socket[] = [];
   const server = createServer((socket) => {
@@ -55,7 +55,7 @@ test('a QEMU whose socket closes before its process has ended is still noticed t
   assert.equal(exits.join(), 'ERR_DWCP_GUEST_FAILED', 'told once');
 });
 
-test('a QEMU that dies while nobody is connected is noticed by who looks', async () => {
+test('the exit of a QEMU without a QMP connection is detected at the next poll of its state', async () => {
   const child = spawn('sleep', ['60'], { stdio: 'ignore' });
   const pid = child.pid ?? assert.fail('no process');
   const startTicks = readStartTicks(pid) ?? assert.fail('no process');
@@ -77,7 +77,7 @@ test('a QEMU that dies while nobody is connected is noticed by who looks', async
   assert.equal(exits.length, 2, 'a listener that comes late is told at once');
 });
 
-test('a paused VM has not arrived when its QEMU died before the commit', async () => {
+test('completing the arrival of a paused VM fails if its destination QEMU has died', async () => {
   const qmpPath = join(folder, 'dead');
   const guest = new RealQemuGuest({
     // No process has this start time.
@@ -92,7 +92,7 @@ test('a paused VM has not arrived when its QEMU died before the commit', async (
   );
 });
 
-test('a guest runs again however long its QEMU answers nobody, and one that was let go is left alone', async () => {
+test('resuming a VM retries until QEMU accepts the QMP connection, and gives up once the VM is detached', async () => {
   const said: string[] = [];
   let refused = 0;
   const server = createServer((socket) => {

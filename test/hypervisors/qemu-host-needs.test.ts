@@ -54,7 +54,7 @@ function withLogs(folder: string): readonly string[] {
   ];
 }
 
-test('a destination QEMU empties no log, and waits for no client', async (t) => {
+test('a destination QEMU does not truncate existing log files or wait for a client on a server socket', async (t) => {
   const folder = scratch(t);
   const args = withLogs(folder);
   assert.deepEqual(
@@ -66,7 +66,7 @@ test('a destination QEMU empties no log, and waits for no client', async (t) => 
   assert.ok(fs.statSync(join(folder, 'capture.1')).size > 0);
 });
 
-test('the QEMU of a dry run changes no file, takes no socket and connects to no server', async (t) => {
+test('the QEMU of a dry run changes no file, replaces no socket and connects to no server', async (t) => {
   const folder = scratch(t);
   let clients = 0;
   const [local, remote] = [createServer(), createServer()];
@@ -109,7 +109,7 @@ test('the QEMU of a dry run changes no file, takes no socket and connects to no 
   assert.deepEqual([canBeTried(args), canBeTried(['-device', 'vhost-user-fs-pci'])], [true, false]);
 });
 
-test('an account is admitted only if its names and numbers are those of this host', {
+test("a VM's user and groups are accepted only if their names and ids match this host's and are allowed", {
   skip,
 }, async () => {
   const admit = (changes: object, allowed = {}) =>
@@ -131,7 +131,7 @@ test('an account is admitted only if its names and numbers are those of this hos
   assert.throws(() => asConfinement({ ...UNCONFINED, account: user(-1, null) }), /malformed/);
 });
 
-test('privileges are dropped in the spelling that the QEMU knows', () => {
+test('privileges are dropped with -runas and -chroot, or with -run-with, whichever the QEMU supports', () => {
   const confinement = { ...UNCONFINED, account: NOBODY, root: '/a,b' };
   assert.deepEqual(dropArguments(confinement, '\n-chroot dir\n-runas user'), [
     '-runas',
@@ -147,7 +147,7 @@ test('privileges are dropped in the spelling that the QEMU knows', () => {
   ]);
 });
 
-test('directories are created only where the host allows it, and for no other owner than the VM', {
+test("directories for a VM are created only under allowed paths, and belong to the VM's user or to root", {
   skip,
 }, (t) => {
   const folder = scratch(t);
@@ -170,7 +170,7 @@ test('directories are created only where the host allows it, and for no other ow
   assert.equal(fs.statSync(inner).mode & 0o7777, 0o775);
 });
 
-test('a pid file replaces neither another file nor that of another program', (t) => {
+test('writing a pid file replaces a stale one, but not an unrelated file or the pid file of a live process', (t) => {
   const path = join(scratch(t), 'pid');
   const after = (former: string): string => {
     fs.writeFileSync(path, former);
@@ -184,7 +184,7 @@ test('a pid file replaces neither another file nor that of another program', (t)
   ]);
 });
 
-test('the socket of a monitor that connects to another program is not taken for the VM', () => {
+test("a monitor that connects to another program's socket is not listed among the VM's monitor sockets", () => {
   const events = ['-chardev', 'socket,id=e,path=/run/events,reconnect=5', '-mon', 'e,mode=control'];
   assert.deepEqual(
     readMonitors(readCommandLine([...events, '-qmp', 'unix:/run/other']), '/', ''),
@@ -192,7 +192,7 @@ test('the socket of a monitor that connects to another program is not taken for 
   );
 });
 
-test('a configuration file becomes options that QEMU accepts, or is refused by name', async (t) => {
+test('a -readconfig file is converted to options that QEMU accepts, or refused with the file or line named', async (t) => {
   const folder = scratch(t);
   const lines = [
     ...['# a comment', '[memory]', '  size = "32"', '[smp-opts]', '  cpus = "2"', ''],

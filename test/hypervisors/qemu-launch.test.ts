@@ -21,7 +21,7 @@ function lacksGroups(): string | false {
   }
 }
 
-test('a QEMU that allocates ahead is in its own control group from its first step', {
+test('a QEMU that preallocates RAM is in its own cgroup before it starts executing', {
   skip: lacksGroups(),
 }, async () => {
   // The fake QEMU prints its cgroup and exits, and the launch error quotes that output.
@@ -36,14 +36,14 @@ test('a QEMU that allocates ahead is in its own control group from its first ste
   );
 });
 
-test('a missing QEMU is named as missing, whether or not it would allocate ahead', async () => {
+test('a missing QEMU binary gives ERR_DWCP_QEMU_MISSING, with or without RAM preallocation', async () => {
   const qemu = { binary: join(folder, 'no-qemu'), args: [], env: {} };
   for (const args of [[], AHEAD]) {
     await assert.rejects(launchQemu(qemu, args, folder), { code: 'ERR_DWCP_QEMU_MISSING' });
   }
 });
 
-test('a QEMU is not handed over while it listens but has not finished starting', async () => {
+test('launching QEMU does not return when its socket listens, but only when its start-up has finished', async () => {
   // The fake QEMU listens at once, but answers on its second monitor only after it has written a
   // marker.
   const program = `

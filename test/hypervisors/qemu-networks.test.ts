@@ -20,7 +20,7 @@ card.1: index=0,type=nic,model=virtio-net-pci,macaddr=52:54:00:12:34:57
 
 const qmp = { ask: () => Promise.resolve(INFO.replaceAll('\n', '\r\n')) } as unknown as Qmp;
 
-test('networks are known by their ids, or by their turn where QEMU made the id up', async () => {
+test('network backends are identified by their id, or by their position if QEMU generated the id', async () => {
   const networks = await readNetworks(qmp);
   assert.deepEqual(
     networks.map(({ id, type, settings }) => [id, type, settings.get('ifname')]),
@@ -42,7 +42,7 @@ test('networks are known by their ids, or by their turn where QEMU made the id u
   });
 });
 
-test('no script, helper or open file of the source is asked for by a destination QEMU', () => {
+test("the tap options of a destination QEMU omit the source's scripts, helpers and file descriptors", () => {
   const plain = (...args: readonly string[]): string =>
     writeCommandLine(plainTaps(readCommandLine(args))).join(' ');
   const none = 'type=tap,script=no,downscript=no';
@@ -60,7 +60,7 @@ test('no script, helper or open file of the source is asked for by a destination
   assert.throws(() => readDestinationTerms({ args, taps: [{ id: 1 }] }), /VM's taps, at 0.id/);
 });
 
-test('monitors on sockets go with a VM, but the one of its agent', () => {
+test("monitors on Unix sockets are recreated at the destination, except the agent's own", () => {
   const args = [
     ...['-qmp', 'unix:/run/agent.qmp,server=on,wait=off', '-monitor', 'unix:vm.mon,server,nowait'],
     ...['-chardev', 'socket,id=c,path=@RUN@/op,server=on', '-mon', 'chardev=c,mode=control'],

@@ -51,7 +51,7 @@ function underKvm(enabled: boolean): Pick<Qmp, 'ask'> {
   return { ask: async <T>() => ({ enabled }) as T };
 }
 
-test('private RAM takes the stream, and the reason has the argument that shares it', async (t) => {
+test('private RAM rules out the direct path, and the reason gives the QEMU option that shares the RAM', async (t) => {
   const { pid, qmp, ram } = await start(t, [join(scratch(t), 'ram')], 'off');
   const reason = await directObstacle(qmp, pid, ram, false);
   assert.match(reason ?? '', /"n0" is not in a shared file.*memory-backend-file.*share=on/);
@@ -59,7 +59,7 @@ test('private RAM takes the stream, and the reason has the argument that shares 
 
 const MEMFD = 'memory-backend-memfd,share=on';
 
-test('a memfd gets the true reason: this QEMU counts it in its stream despite x-ignore-shared', async (t) => {
+test('a memfd rules out the direct path since QEMU 8.1, which streams it despite x-ignore-shared', async (t) => {
   const { pid, qmp, ram } = await startWith(t, [MEMFD]);
   assert.match((await directObstacle(qmp, pid, ram, false)) ?? '', /"n0" is a memfd.* since 8\.1/);
   const capabilities = [{ capability: 'x-ignore-shared', state: true }];
@@ -70,7 +70,7 @@ test('a memfd gets the true reason: this QEMU counts it in its stream despite x-
   assert.ok((await progress()).ram.total >= 2 ** 24);
 });
 
-test('before QEMU 8.1 a memfd takes the direct path, unless two cannot be told apart', async (t) => {
+test('before QEMU 8.1 a memfd allows the direct path, unless the VM has two that cannot be distinguished', async (t) => {
   const onOldQemu = async (backends: readonly string[]): Promise<string | null> => {
     const { pid, qmp } = await startWith(t, backends);
     const ask = async <T>(command: string, args = {}): Promise<T> => {
@@ -83,7 +83,7 @@ test('before QEMU 8.1 a memfd takes the direct path, unless two cannot be told a
   assert.match((await onOldQemu([MEMFD, MEMFD])) ?? '', /cannot tell which .* "n\d"/);
 });
 
-test('RAM files are found in one round trip, and also if QEMU tells neither sharing nor addresses', async (t) => {
+test('RAM files are found without qom-get, and with it if QEMU reports neither sharing nor addresses', async (t) => {
   const { pid, qmp, ram } = await start(t, [join(scratch(t), 'a'), join(scratch(t), 'b')]);
   assert.ok('files' in ram && ram.files.length === 2);
   for (const isOld of [false, true]) {
@@ -98,14 +98,14 @@ test('RAM files are found in one round trip, and also if QEMU tells neither shar
   }
 });
 
-test('under KVM the direct path is taken only where the host allows it', async (t) => {
+test('under KVM the direct path is used only if migrations.directUnderKvm is on', async (t) => {
   const { pid, ram } = await start(t, [join(scratch(t), 'ram')]);
   const reason = await directObstacle(underKvm(true), pid, ram, false);
   assert.match(reason ?? '', /migrations\.directUnderKvm is set to false/);
   assert.equal(await directObstacle(underKvm(true), pid, ram, true), null);
 });
 
-test('another process that maps one of the RAM files is named, for as long as it lives', async (t) => {
+test('another process that maps a RAM file rules out the direct path until it exits, and the reason gives its pid', async (t) => {
   const paths = [join(scratch(t), 'first'), join(scratch(t), 'second')];
   const { pid, qmp, ram } = await start(t, paths);
   const other = await start(t, paths.slice(1));
@@ -115,7 +115,7 @@ test('another process that maps one of the RAM files is named, for as long as it
   assert.equal(await directObstacle(qmp, pid, ram, false), null);
 });
 
-test('a device that writes past QEMU is named', async (t) => {
+test('a VFIO, vhost-vdpa or vhost-scsi device rules out the direct path, and the reason names it', async (t) => {
   // The devices are plain files in a private /dev that only the process holding them sees.
   const own = ['--map-root-user', '--mount', 'sh', '-c'];
   const mount = 'mount -t tmpfs tmpfs /dev && mkdir /dev/vfio';
@@ -133,14 +133,14 @@ test('a device that writes past QEMU is named', async (t) => {
   }
 });
 
-test("a QEMU whose writes cannot be tracked takes the stream, with the tracker's reason", async (t) => {
+test("a QEMU whose writes cannot be tracked cannot use the direct path, and the reason quotes the tracker's error", async (t) => {
   const { process, pid, ram } = await start(t, [join(scratch(t), 'ram')]);
   await promised<void>((done) => freeze(process, done));
   const reason = await directObstacle(underKvm(false), pid, ram, false);
   assert.match(reason ?? '', /cannot track the writes of this QEMU: .*the process is frozen/);
 });
 
-test('RAM files of one size are told apart without their names', async (t) => {
+test('two unnamed RAM files of the same size are distinguished, and allow the direct path', async (t) => {
   const folder = scratch(t);
   const { pid, qmp, ram } = await start(t, [folder, folder]);
   assert.equal(await directObstacle(qmp, pid, ram, false), null);
@@ -148,7 +148,7 @@ test('RAM files of one size are told apart without their names', async (t) => {
   assert.equal(new Set(ram.files.map(({ inode }) => inode)).size, 2);
 });
 
-test('RAM files that swapped their names stay with their nodes', async (t) => {
+test('RAM files whose paths were swapped are still matched to the right NUMA nodes', async (t) => {
   const folder = scratch(t);
   const [first, second, aside] = [join(folder, '0'), join(folder, '1'), join(folder, 'aside')];
   const { pid, qmp } = await start(t, [first, second]);

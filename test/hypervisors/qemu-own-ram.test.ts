@@ -17,7 +17,7 @@ function backendOf(...args: readonly string[]): string | null {
   }
 }
 
-test('a shared memfd becomes a file that QEMU inherits, with all else that was said of it', () => {
+test('a shared memfd backend is replaced by a file that QEMU inherits, and keeps its other properties', () => {
   const value = backendOf(...MACHINE, '-object', `${SHARED},merge=off`) ?? '';
   const settings = new Map(value.split(',').map((each) => each.split('=') as [string, string]));
   assert.deepEqual(Object.fromEntries(settings), {
@@ -31,13 +31,13 @@ test('a shared memfd becomes a file that QEMU inherits, with all else that was s
   });
 });
 
-test('who says only how much memory a machine has gets it under the name that QEMU gives it', () => {
+test("a VM with only -m gets a RAM backend under QEMU's default id, pc.ram", () => {
   for (const size of ['64', '64M', 'size=64M,slots=2,maxmem=1G']) {
     assert.match(backendOf('-machine', 'q35', '-m', size) ?? '', /id=pc\.ram,size=67108864/);
   }
 });
 
-test('memory that somebody chose otherwise stays as chosen', () => {
+test('the RAM options are left unchanged for an explicit backend or path, an unknown machine or a missing size', () => {
   const chosen = [
     [...MACHINE, '-object', 'memory-backend-ram,id=ram0,size=64M'],
     [...MACHINE, '-object', 'memory-backend-file,id=ram0,size=64M,share=on,mem-path=/dev/shm/x'],
@@ -49,7 +49,7 @@ test('memory that somebody chose otherwise stays as chosen', () => {
   for (const args of chosen) assert.equal(backendOf(...args), null, args.join(' '));
 });
 
-test('a destination QEMU gets memory of its own where its first host had a file by name, but never for a device', () => {
+test("a destination QEMU gets its own RAM file in place of the source's named file, except for device memory", () => {
   const file = 'memory-backend-file,id=ram0,size=64M,share=on,mem-path=/dev/shm/x';
   const isKept = (...args: readonly string[]): boolean => {
     const ram = new OwnRam(args, { isDestination: true });
@@ -60,7 +60,7 @@ test('a destination QEMU gets memory of its own where its first host had a file 
   assert.equal(isKept('-machine', 'q35,memory-backend=other', '-m', '64M', '-object', file), false);
 });
 
-test('each NUMA node and each memory module gets a file, and one that cannot leaves all as they are', () => {
+test("each NUMA node gets its own RAM file, and none does if one node's memory is not shared", () => {
   const node = (id: string, more: string): string[] => [
     ...['-object', `memory-backend-memfd,id=${id},size=32M,${more}`],
     ...['-numa', `node,memdev=${id}`],
@@ -72,7 +72,7 @@ test('each NUMA node and each memory module gets a file, and one that cannot lea
   assert.equal(backendOf('-m', '64M', ...node('n0', 'share=on'), ...node('n1', 'share=off')), null);
 });
 
-test("KVM's guests get a shared file unless the host turns their direct path off", () => {
+test('a KVM VM gets a shared RAM file unless directUnderKvm is off', () => {
   for (const kvm of [['-enable-kvm'], ['-accel', 'kvm'], ['-machine', 'q35,accel=kvm']]) {
     assert.notEqual(backendOf('-m', '64M', ...kvm), null, kvm.join(' '));
     for (const directUnderKvm of [false, true]) {
@@ -83,14 +83,14 @@ test("KVM's guests get a shared file unless the host turns their direct path off
   }
 });
 
-test('a memfd that does not mention sharing is shared, and so is the file that replaces it', () => {
+test('a memfd backend without share= counts as shared, and the file that replaces it has share=on', () => {
   const json = { 'qom-type': 'memory-backend-memfd', id: 'ram0', size: 2 ** 26 };
   const replaced = (backend: string) => backendOf(...MACHINE, '-object', backend) ?? '';
   assert.match(replaced('memory-backend-memfd,id=ram0,size=64M'), /backend-file.*share=on/);
   assert.match(replaced(JSON.stringify(json)), /backend-file.*"share":true/);
 });
 
-test('shared memory is known by every word that QEMU takes for a switch', () => {
+test('shared memory is recognized from share=yes and from JSON\'s "share":true', () => {
   const json = { 'qom-type': 'memory-backend-memfd', id: 'ram', size: 2 ** 20, share: true };
   for (const backend of [JSON.stringify(json), 'memory-backend-memfd,id=ram,size=1M,share=yes']) {
     const ram = new OwnRam(['-machine', 'q35,memory-backend=ram', '-object', backend]);

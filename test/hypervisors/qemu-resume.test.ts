@@ -14,7 +14,7 @@ import { promised } from '../../src/util/promised.ts';
 
 const lostLink = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the link to a was lost');
 
-test('a restarted agent believes a failed resume only of a guest that stands still', async () => {
+test('a restarted agent reports a resume error only if the VM is still paused afterwards', async () => {
   const resumed = (...states: string[]): Promise<Guest> => {
     const guest = {
       state: (done: (state: unknown) => void) => done(succeeded(states.shift())),
@@ -27,7 +27,7 @@ test('a restarted agent believes a failed resume only of a guest that stands sti
   await assert.rejects(resumed('paused', 'paused'), { code: 'ERR_DWCP_STORAGE' });
 });
 
-test('digests that were lost with their link cost only the comparison', () => {
+test('page digests lost with their link raise an error only when the comparison reads them', () => {
   const ram = new SimRamFile(4);
   const digestTable = (): never => {
     throw lostLink;

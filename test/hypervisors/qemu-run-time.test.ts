@@ -86,7 +86,7 @@ async function moved(source: Vm): Promise<Vm & { readonly warnings: readonly str
   return { ...destination, warnings };
 }
 
-test('limits, thresholds and properties arrive as they were last set', async () => {
+test('I/O limits, write thresholds and properties set at run time have the same values at the destination', async () => {
   const source = await start(`-nodefaults -object iothread,id=io -object throttle-group,id=group
     -drive file=${image('a')},format=raw,if=none,id=a,throttling.bps-total=4096
     -blockdev driver=file,filename=${image('b')},node-name=b -device virtio-balloon,id=balloon
@@ -114,7 +114,7 @@ test('limits, thresholds and properties arrive as they were last set', async () 
   assert.deepEqual(there.warnings, []);
 });
 
-test('objects, chardevs and drives arrive as they were added, changed and removed', async () => {
+test('objects, chardevs and drives added, changed or removed at run time are the same at the destination', async () => {
   const source = await start(`-nodefaults -netdev user,id=n -device virtio-serial
     -object filter-buffer,id=typed,netdev=n,interval=9 -object filter-buffer,id=gone,netdev=n,interval=9
     -serial null -chardev null,id=port -device pci-serial,chardev=port -chardev null,id=spare`);
@@ -149,7 +149,7 @@ test('objects, chardevs and drives arrive as they were added, changed and remove
   assert.deepEqual(there.warnings, []);
 });
 
-test("a plugged disc and NIC take none of QEMU's default devices away", async () => {
+test("a hot-plugged CD drive and NIC do not suppress QEMU's default devices at the destination", async () => {
   const source = await start('-device virtio-scsi');
   for (const line of [
     'device_add scsi-cd,id=c',
@@ -167,7 +167,7 @@ test("a plugged disc and NIC take none of QEMU's default devices away", async ()
   assert.ok(forward && (await say(there, 'info usernet')).includes(forward));
 });
 
-test('an unplugged disc and a deleted network bring no default devices', async () => {
+test("an unplugged CD drive and a deleted network do not bring back QEMU's default devices at the destination", async () => {
   const source = await start('-device virtio-scsi -device scsi-cd,id=c -netdev user,id=n');
   for (const line of ['device_del c', 'netdev_del n']) assert.equal(await say(source, line), '');
   const isFreed = async () => !(await say(source, 'info block')).includes('c:');
@@ -175,7 +175,7 @@ test('an unplugged disc and a deleted network bring no default devices', async (
   assert.deepEqual((await moved(source)).warnings, []);
 });
 
-test('port forwards are rewritten only where they have changed, in every spelling', () => {
+test('hostfwd options are rewritten only if the port forwards have changed, in every option syntax', () => {
   const forwards = ['tcp::2222-10.0.2.15:22', 'udp:127.0.0.1:53-10.0.2.20:53'];
   const rewritten = (name: string, value: string, id: string | null) =>
     withForwards([{ name, value }], [{ id, forwards }]).map((option) => option.value);
@@ -193,7 +193,7 @@ test('port forwards are rewritten only where they have changed, in every spellin
   ]);
 });
 
-test('what cannot arrive is a warning or a refusal that names it', async () => {
+test('run-time state that cannot be migrated causes a warning or a refusal that names it', async () => {
   const source = await start(`-nodefaults -d guest_errors -device virtio-serial
     -blockdev driver=file,filename=${image('d')},node-name=d -device virtio-blk,drive=d`);
   const { qmp } = source;
@@ -232,7 +232,7 @@ test('what cannot arrive is a warning or a refusal that names it', async () => {
   await assert.rejects(describe(source), /object unknown \(cryptodev-backend-builtin\)/);
 });
 
-test('many inspections at once are all answered, and leave room for a command that pauses the VM', async () => {
+test('500 concurrent QMP queries are all answered, and a later stop command overtakes them', async () => {
   const { qmp } = await launch(MACHINE.split(' '));
   const asked = Array.from({ length: 500 }, () => qmp.ask<{ running: boolean }>('query-status'));
   await promised((done) => qmp.execute('stop', {}, done));

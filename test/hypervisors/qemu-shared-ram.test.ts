@@ -36,7 +36,7 @@ for (const [what, line, files] of [
   });
 }
 
-test('huge pages and the placement on the host are kept', () => {
+test('converting a VM to shared RAM keeps its huge pages and its host NUMA binding', () => {
   const settings = 'id=m,size=1G,host-nodes=1,policy=bind';
   assert.equal(
     rewritten(
@@ -46,7 +46,7 @@ test('huge pages and the placement on the host are kept', () => {
   );
 });
 
-test('a VM that would still not take the direct path is refused', () => {
+test('converting a VM to shared RAM is refused if the VM still could not use the direct path', () => {
   const device = '-m 8M -object memory-backend-ram,id=v,size=4M -device virtio-mem-pci,memdev=v';
   const code = 'ERR_DWCP_UNSUPPORTED';
   assert.throws(() => rewritten(device), { code, message: /"v" is not plain guest RAM/ });

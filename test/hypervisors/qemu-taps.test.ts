@@ -48,7 +48,7 @@ function defined(line: string): Attachment {
   return definedTaps(line.split(' ')).attachments[0] ?? assert.fail('no tap');
 }
 
-test('the allow-list also holds for backends that need no tap', () => {
+test('the interface allow-list also applies to network backends that use no tap', () => {
   const check = (line: string, allow: string) => () =>
     checkOtherBackends(readCommandLine(line.split(' ')), [allow]);
   const redirected = '-netdev user,id=n -set netdev.n.type=tap';
@@ -59,7 +59,7 @@ test('the allow-list also holds for backends that need no tap', () => {
   assert.doesNotThrow(check(redirected, '*'));
 });
 
-test('a tap leaves the MTU of its bridge as it is', () => {
+test("the MTU of a new tap is chosen so that its bridge's MTU does not change", () => {
   const mtuOf = (mtu: number | null, ...links: Link[]): readonly unknown[] => {
     const { attachment, warnings } = plan(bridged({ mtu: 1500 }, { mtu }), links);
     return [attachment.mtu, warnings.length];
@@ -71,7 +71,7 @@ test('a tap leaves the MTU of its bridge as it is', () => {
   assert.deepEqual(mtuOf(9000, bridge()), [1500, 1]);
 });
 
-test('a tap leaves the address of its bridge as it is', () => {
+test("the MAC address of a new tap is chosen so that its bridge's address does not change", () => {
   const addressOf = (address: string, ...links: Link[]): unknown =>
     plan(bridged({}, { address }), links).attachment.address;
   assert.equal(addressOf('02:00:00:00:00:01', bridge(), uplink()), 'fe:ff:ff:ff:ff:ff');
@@ -79,7 +79,7 @@ test('a tap leaves the address of its bridge as it is', () => {
   assert.equal(addressOf('fe:54:00:00:00:01', bridge()), bridge().address);
 });
 
-test('a destination that would connect the VM otherwise refuses it, and says why', () => {
+test('a destination that cannot attach the VM to the network as the source does refuses it with the reason', () => {
   const macvtap = defined(`-nic tap,macvtap=eth0,mac=${MAC}`);
   const filtering = bridge({}, { vlan_filtering: 1, vlan_protocol: '802.1Q' });
   const staticEntries = [{ mac: bridge().address ?? '', vlan: null, isSticky: false }];
@@ -113,7 +113,7 @@ test("a VM gets only the interfaces that the destination allows, and never anoth
   }
 });
 
-test("a peer's description cannot smuggle arguments into ip", () => {
+test("a peer's description of a tap cannot inject arguments into the ip command", () => {
   assert.deepEqual(attachmentsIn({ attachments: [bridged()] }), [bridged()]);
   for (const bad of [
     bridged({ name: '-force' }),
@@ -126,7 +126,7 @@ test("a peer's description cannot smuggle arguments into ip", () => {
   }
 });
 
-test('commands that are read together share a shell, and each gets its own answer', async () => {
+test('commands that are queried concurrently share one shell, and each gets its own output', async () => {
   const hostile = `it's "$HOME"; \\0 \n* \`id\``;
   const parent = (mark: string) => outputOf(['sh', '-c', 'echo $PPID', mark]);
   const [first, echoed, missing, failed, silent, last] = await Promise.all([
@@ -143,7 +143,7 @@ test('commands that are read together share a shell, and each gets its own answe
   await assert.rejects(query('/no/such/program'), /cannot read .* ENOENT/);
 });
 
-test('backends without an id are numbered as QEMU creates them', () => {
+test('network backends without an id are numbered in the order in which QEMU creates them', () => {
   const line = '-net nic -net tap -nic user -nic bridge -nic none -netdev {"type":"tap","id":"j"}';
   const taps = tapOptions(readCommandLine(line.split(' ')));
   assert.deepEqual(
@@ -152,7 +152,7 @@ test('backends without an id are numbered as QEMU creates them', () => {
   );
 });
 
-test("a definition states VLANs and port flags, and QEMU sees none of dwcp's settings", () => {
+test("VLANs and bridge port flags are read from a VM's definition, and removed from the arguments for QEMU", () => {
   const line = '-netdev bridge,id=n,br=lan,vlan=10,trunk=20:30-39,isolated=on,flood=off,mtu=9000';
   const { bridge: port, mtu } = defined(line);
   assert.deepEqual(
@@ -171,7 +171,7 @@ test("a definition states VLANs and port flags, and QEMU sees none of dwcp's set
   assert.deepEqual([json.bridge?.name, json.bridge?.settings], ['br0', { isolated: true }]);
 });
 
-test('a definition whose tap would lead nowhere is refused', () => {
+test('a VM definition with incomplete or invalid tap settings is refused', () => {
   for (const [backend, message] of [
     ['tap', /default script/],
     ['tap,fd=7', /descriptor/],
@@ -185,13 +185,13 @@ test('a definition whose tap would lead nowhere is refused', () => {
   }
 });
 
-test('a firewall names an interface in a match or a hook, and not by a chain of the same name', () => {
+test('interface names are read from the matches and hooks of firewall rules, but not from chain names', () => {
   const rules = `chain web { iifname { "a", "b" } drop; type filter hook ingress devices = { c, d } }
     -A web -i e -m physdev --physdev-out f -j web`;
   assert.deepEqual(interfacesIn(rules), ['a', 'b', 'c', 'd', 'e', 'f']);
 });
 
-test('an older destination gets a plain tap, and none that it would strip', () => {
+test("a destination of an older release is refused only if it would drop some of the tap's settings", () => {
   const refusal = (attachment: Attachment): string => {
     const remarks = new RemarkList();
     remarkOnTaps([attachment], remarks);
@@ -206,7 +206,7 @@ test('an older destination gets a plain tap, and none that it would strip', () =
   assert.equal(refusal(bridged(isolated, { isPersistent: true })), '');
 });
 
-test('a command that hangs ends with its shell, and then runs by itself', async (t) => {
+test('a command that hangs is killed with its shared shell, and then run again on its own', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-shell-'));
   t.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, 'pid');

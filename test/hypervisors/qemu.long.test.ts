@@ -78,7 +78,7 @@ async function reaches(qmp: Qmp, wanted: string): Promise<void> {
   });
 }
 
-test('a writable local disk is refused by name unless it is declared shared', async () => {
+test('a writable disk is refused unless it is declared shared, and also once its file is renamed or replaced', async () => {
   const disk = join(folder, 'disk.raw');
   writeFileSync(disk, '');
   truncateSync(disk, 1 << 20);
@@ -100,11 +100,11 @@ test('a writable local disk is refused by name unless it is declared shared', as
   qmp.close();
 });
 
-test('a QEMU that refuses its arguments is an error with its own words', async () => {
+test("when QEMU rejects its arguments, the launch error quotes QEMU's message", async () => {
   await assert.rejects(launchQemu(qemu, ['-no-such'], join(folder, 'bad')), /no-such/);
 });
 
-test('a frozen source whose SHUT(0) is withheld dies, and the destination QEMU counts on without a gap', async (t) => {
+test("with SHUT(0) withheld, the source QEMU is frozen and killed, and the guest's counter continues at the destination", async (t) => {
   const source = await start('source', []);
   const target = await start('target', ['-S', '-incoming', 'defer']);
   await until(() => ticks('source').length > 20, 'the guest counts');
@@ -151,7 +151,7 @@ test('a frozen source whose SHUT(0) is withheld dies, and the destination QEMU c
   assert.deepEqual(gaps, []);
 });
 
-test('QEMU slows its guest down when it is told to, not before, and no longer than the migration', async (t) => {
+test('QEMU throttles the vCPUs only once it is asked to, and stops when the migration is cancelled', async (t) => {
   const running = await start('slow', []);
   await until(() => ticks('slow').length > 20, 'the guest counts');
   const qmp = await open(running);

@@ -20,7 +20,7 @@ function request(script: string | null): Promise<string | null> {
   return new Promise((resolve) => requestScope('guest.scope', 4711, resolve));
 }
 
-test('the scope is a transient unit that holds the process, in the slice for VMs', async () => {
+test("a VM's process is placed in a transient systemd scope in machine.slice", async () => {
   assert.equal(await request(`echo "$@" > ${folder}/args`), null);
   assert.match(
     readFileSync(join(folder, 'args'), 'utf8'),
@@ -28,7 +28,7 @@ test('the scope is a transient unit that holds the process, in the slice for VMs
   );
 });
 
-test("systemd's refusal and a missing busctl are reasons, not exceptions", async () => {
+test('a refusal by systemd or a missing busctl is returned as a reason, not thrown', async () => {
   const denied = await request('echo "Call failed: Access denied" >&2; exit 1');
   assert.equal(denied, 'systemd did not create a scope: Call failed: Access denied');
   assert.equal(await request(null), 'systemd did not create a scope: busctl: ENOENT');

@@ -55,7 +55,7 @@ function set(throttle: ThreadThrottle, some = threads): Promise<void> {
   return promised((done) => throttle.set({ threads: some, percent: 99 }, done));
 }
 
-test('QEMU answers while its vCPUs are throttled, and lifting does not thaw a frozen VM', async () => {
+test('QEMU answers QMP while its vCPUs are throttled, and lifting the throttle does not thaw a frozen VM', async () => {
   const throttle = new ThreadThrottle(vm.process.pid, 600_000);
   await set(throttle);
   const pid = await throttler();
@@ -69,7 +69,7 @@ test('QEMU answers while its vCPUs are throttled, and lifting does not thaw a fr
   await qmp.ask('query-status');
 });
 
-test('the vCPUs run at full speed once the agent is killed', async () => {
+test('the vCPU throttle ends when the agent is killed', async () => {
   const program = `const { ThreadThrottle } = await import(${JSON.stringify(MODULE)});
     new ThreadThrottle(${vm.process.pid}, 600000).set({ threads: [${threads}], percent: 99 }, () => {});`;
   const agent = spawn(process.execPath, ['--input-type=module', '-e', program]);
@@ -93,7 +93,7 @@ test('a throttle that is not renewed expires, and a renewal brings it back', asy
   await hasEnded(pid);
 });
 
-test('a thread of another process is refused', async () => {
+test('throttling a thread that belongs to another process is refused', async () => {
   const other = spawn('sleep', ['600']);
   const refused = set(new ThreadThrottle(vm.process.pid), [other.pid ?? 0]);
   await assert.rejects(

@@ -35,7 +35,7 @@ async function damaged(t: TestContext) {
 }
 
 test(
-  "a VM's TPM state becomes current and is left behind without its record",
+  "with a damaged TPM record, a VM's TPM state is still marked current, and outdated once the VM has left",
   withSwtpm,
   async (t) => {
     const { runDirectory, socket, state, isAlive, pid } = await damaged(t);
@@ -51,8 +51,12 @@ test(
   },
 );
 
-test('a swtpm that dwcp started is ended without its record', withSwtpm, async (t) => {
-  const [ended, other] = [await damaged(t), await damaged(t)];
-  await endOwnSwtpm(ended.runDirectory);
-  assert.deepEqual([ended.isAlive(), other.isAlive()], [false, true]);
-});
+test(
+  'with a damaged TPM record, the swtpm that dwcp started for a VM is still stopped, and no other',
+  withSwtpm,
+  async (t) => {
+    const [ended, other] = [await damaged(t), await damaged(t)];
+    await endOwnSwtpm(ended.runDirectory);
+    assert.deepEqual([ended.isAlive(), other.isAlive()], [false, true]);
+  },
+);

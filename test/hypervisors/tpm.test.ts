@@ -41,7 +41,7 @@ function generation(directory: string, content: string): TpmState {
   return state;
 }
 
-test("only the owner's writes reach the state file, and other generations are removed", () => {
+test('only the current copy of a TPM state backs the state file, and aborted or outdated copies are removed', () => {
   const directory = newDirectory();
   const source = generation(directory, 'source');
   source.makeCurrent('vm', false);
@@ -57,7 +57,7 @@ test("only the owner's writes reach the state file, and other generations are re
   assert.equal(readdirSync(directory).length, 2);
 });
 
-test('an arrival keeps a state of unknown origin, and refuses that of another VM', async () => {
+test("an incoming VM backs up an existing TPM state of unknown origin, and is refused if it is another VM's", async () => {
   const directory = newDirectory();
   writeFileSync(join(directory, 'tpm2-00.permall'), 'unknown');
   const remarks = new RemarkList();
@@ -83,7 +83,7 @@ test('an arrival keeps a state of unknown origin, and refuses that of another VM
   assert.throws(() => checkTpmBoot('second', argumentsFor(directory), true), /belongs to "first"/);
 });
 
-test("a link in a generation, which belongs to the VM's user, is not written through", () => {
+test("a symlink in a TPM state directory, which the VM's user controls, is not written through", () => {
   const state = generation(newDirectory(), 'state');
   const other = join(newDirectory(), 'other');
   writeFileSync(other, 'untouched');
@@ -92,7 +92,7 @@ test("a link in a generation, which belongs to the VM's user, is not written thr
   assert.deepEqual([readFileSync(other, 'utf8'), state.vm], ['untouched', 'vm']);
 });
 
-test('a start refuses a missing, outdated or encrypted state', () => {
+test('a VM does not start with a missing, outdated or encrypted TPM state', () => {
   const directory = newDirectory();
   const check = () => checkTpmBoot('vm', argumentsFor(directory), false);
   assert.throws(check, /has no TPM state/);
@@ -105,7 +105,7 @@ test('a start refuses a missing, outdated or encrypted state', () => {
   assert.throws(check, /is encrypted/);
 });
 
-test("swtpm's options are read in each spelling", () => {
+test("swtpm's version, state directory and keys are read from each syntax of its options", () => {
   const read = (line: string) => readSwtpmArguments(line.split(' '), '/cwd', '/default');
   assert.deepEqual(read('swtpm socket --tpm2 --tpmstate=dir=tpm/,mode=0600 --key fd=3'), {
     version: '2.0',
@@ -118,7 +118,7 @@ test("swtpm's options are read in each spelling", () => {
   assert.equal(read('swtpm socket -d').statePath, '/default');
 });
 
-test("a passthrough TPM is refused by name, and a peer's path must be plain", () => {
+test('a passthrough TPM is refused, and so is a peer\'s TPM state path that is relative or contains ".."', () => {
   const args = ['-tpmdev', 'passthrough,id=t,path=/dev/tpmrm0'];
   assert.throws(() => refusePassthroughTpm('vm', args), /passthrough TPM \(\/dev\/tpmrm0\)/);
   assert.notEqual(asTpmTerms({ ...TERMS, statePath: '/a' }), null);

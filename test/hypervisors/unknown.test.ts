@@ -42,7 +42,7 @@ const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-unknown-'));
 after(() => rmSync(dataDir, { recursive: true }));
 const living = { pid: process.pid, startTicks: readStartTicks(process.pid) ?? 0 };
 
-test('a record is present, absent or unreadable', () => {
+test('reading a record file distinguishes present, absent and unreadable', () => {
   writeFileSync(join(dataDir, 'whole'), '1');
   writeFileSync(join(dataDir, 'truncated'), '');
   mkdirSync(join(dataDir, 'directory'));
@@ -53,7 +53,7 @@ test('a record is present, absent or unreadable', () => {
   assert.deepEqual(listRecordFiles(HOST_RECORDS, join(dataDir, 'missing')), []);
 });
 
-test('a QEMU with a missing or damaged record is gone only once its process is', async () => {
+test('a QEMU with a missing or damaged record is reported gone only if its process has exited', async () => {
   const runDirectory = makeRunDirectory(dataDir);
   const reference = { kind: 'qemu', name: 'db', socketPath: join(runDirectory, 'qmp') } as const;
   const adopt = (id: typeof living) =>
@@ -64,7 +64,7 @@ test('a QEMU with a missing or damaged record is gone only once its process is',
   assert.equal(await adopt({ ...living, startTicks: living.startTicks - 1 }), null);
 });
 
-test('an agent without a free descriptor does not take a process for gone', () => {
+test('an agent that is out of file descriptors does not report a live process as dead', () => {
   const program = `
     import { openSync, writeSync } from 'node:fs';
     import { isAlive } from '${new URL('../../src/hypervisors/process-fence.js', import.meta.url)}';
@@ -74,7 +74,7 @@ test('an agent without a free descriptor does not take a process for gone', () =
   assert.equal(String(execFileSync('sh', [...limited, process.execPath, program])), 'true');
 });
 
-test('an image, a domain or a process that cannot be read is not taken for missing', (t) => {
+test('an I/O error while reading an image, a domain or a process is thrown, not reported as missing', (t) => {
   const fail = () => {
     throw Object.assign(new Error(), { code: 'EIO' });
   };
@@ -93,7 +93,7 @@ test('an image, a domain or a process that cannot be read is not taken for missi
   }
 });
 
-test('a QEMU with a damaged record is an orphan only if it never became a VM', () => {
+test('a QEMU with a damaged record counts as an orphan only if it was never recorded as a managed VM', () => {
   const run = new RunRecords(makeRunDirectory(dataDir));
   writeFileSync(join(run.directory, 'guest.json'), '');
   const isKilled = (...recorded: string[]) => isOrphan(run.describe('/qmp'), new Set(recorded));
@@ -102,7 +102,7 @@ test('a QEMU with a damaged record is an orphan only if it never became a VM', (
   assert.equal(isKilled(), false);
 });
 
-test("an agent keeps a domain's note when its file is damaged, and the next agent knows that it lacks it", () => {
+test("an agent keeps a domain's record in memory when its file is damaged, and a restarted agent reports the damage", () => {
   const notes = notesIn(HOST_RECORDS, dataDir);
   const note = { name: 'db', uuid: 'u', sharedDisks: ['/a'] };
   notes.write(note);
@@ -111,7 +111,7 @@ test("an agent keeps a domain's note when its file is damaged, and the next agen
   assert.match(String(notesIn(HOST_RECORDS, dataDir).problemWith('db')), /damaged/);
 });
 
-test("a bug is never reported as a VM's failure", () => {
+test('a TypeError or failed assertion is never reported as a failure of the VM', () => {
   assert.equal(guestError(new TypeError('x is undefined')).code, 'ERR_DWCP_INTERNAL');
   assert.throws(() => guestError(new AssertionError('no')), AssertionError);
 });
@@ -154,14 +154,14 @@ async function whileFailing(
   }
 }
 
-test('only an error that is known to be an answer counts as "nothing there"', () => {
+test('ENOENT is treated as "does not exist", while an I/O error or a bug is thrown', () => {
   const error = (code: string) => Object.assign(new Error(code), { code });
   assert.equal(nullUnlessFailed(error('ENOENT')), null);
   assert.throws(() => nullUnlessFailed(error('EREMOTEIO')), { errno: 'EREMOTEIO' });
   assert.throws(() => nullUnlessFailed(new TypeError('x')), { code: 'ERR_DWCP_INTERNAL' });
 });
 
-test('a process that cannot be inspected has neither ended nor closed its files', async () => {
+test('a failure to read a process from /proc is thrown, not treated as an exit or as having no open files', async () => {
   const runDirectory = makeRunDirectory(dataDir);
   const errno = 'EMFILE';
   await whileFailing(['readFileSync'], errno, async () => {
@@ -174,7 +174,7 @@ test('a process that cannot be inspected has neither ended nor closed its files'
   });
 });
 
-test('a TPM state that cannot be read is neither blank, nor current, nor unused', async () => {
+test('a failure to read a TPM state is thrown, not treated as an absent, unowned or unused state', async () => {
   const state = TpmState.create(dataDir, '2.0');
   writeFileSync(state.file, 'keys');
   state.makeCurrent('db', true);
@@ -188,7 +188,7 @@ test('a TPM state that cannot be read is neither blank, nor current, nor unused'
   await whileFailing(['readFileSync'], errno, () => assert.throws(() => state.vm, { errno }));
 });
 
-test('a stale image does not boot because its storage failed during the check', async () => {
+test('an outdated disk image is still refused at boot if its storage fails during the check', async () => {
   const file = join(dataDir, 'left.raw');
   writeFileSync(file, '');
   const image = { disk: 'vda', file, format: 'raw', sizeBytes: 0, writtenMs: 0 } as const;
@@ -204,7 +204,7 @@ test('a stale image does not boot because its storage failed during the check', 
   await whileFailing(['statSync'], 'EIO', () => assert.throws(check, { errno: 'EIO' }));
 });
 
-test('a running domain with a damaged status file is not taken for stopped', async (t) => {
+test('a running domain with a damaged status file causes an error, and is not reported as stopped', async (t) => {
   const [socket, directory] = [join(dataDir, 'libvirt-sock'), join(dataDir, 'qemu')];
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, 'web.xml'), '<domstatus');
@@ -216,7 +216,7 @@ test('a running domain with a damaged status file is not taken for stopped', asy
   await assert.rejects(activeDomains(socket, []), /cannot read .*web\.xml/);
 });
 
-test('a question that QEMU never answered is not a property that it lacks', async () => {
+test('a QMP timeout while reading a property is thrown, not treated as a missing property', async () => {
   const read = (code: 'ERR_DWCP_QMP' | 'ERR_DWCP_TIMEOUT') => {
     const qmp = { ask: () => Promise.reject(new DwcpError(code, 'no')) } as unknown as Qmp;
     return backendOption(qmp, 'ram', 'memory-backend-ram');
@@ -225,7 +225,7 @@ test('a question that QEMU never answered is not a property that it lacks', asyn
   await assert.rejects(read('ERR_DWCP_TIMEOUT'), { code: 'ERR_DWCP_TIMEOUT' });
 });
 
-test('a thaw takes effect once /proc can be read again, unless a freeze has followed it', async (t) => {
+test('a thaw that cannot read /proc is retried, unless the process has been frozen again meanwhile', async (t) => {
   const frozen = async () => {
     const child = spawn('sleep', ['600']);
     t.after(() => child.kill('SIGKILL'));
@@ -240,7 +240,7 @@ test('a thaw takes effect once /proc can be read again, unless a freeze has foll
   assert.ok(allThreadsStopped(frozenAgain));
 });
 
-test('snapshots that were set aside are not missing because their storage fails', async () => {
+test('saved snapshot metadata is not reported as missing when its storage fails', async () => {
   const store = snapshotsIn(dataDir);
   assert.equal(store.has('u'), false);
   await whileFailing(['statSync'], 'EIO', () => assert.ok(store.has('u')));

@@ -12,7 +12,7 @@ import { crlFileOf, signList } from '../../src/identity/revocation-signing.ts';
 
 const DAY_MS = 86_400_000;
 
-test('a certificate and a list that end within 30 days are told, each with what to do', async (t) => {
+test('a certificate or CRL that expires within 30 days causes a warning with the command that renews it', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-expiry-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const authority = await createAuthority();

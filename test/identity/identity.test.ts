@@ -9,7 +9,7 @@ import { loadAuthority, loadNode, saveAuthority, saveNode } from '../../src/iden
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-identity-'));
 after(() => rmSync(directory, { recursive: true }));
 
-test('an issued node is found again in its files, which only the owner can read', async () => {
+test("a host's identity loads unchanged from its saved files, which only their owner can read", async () => {
   saveAuthority(join(directory, 'ca'), await createAuthority());
   const authority = loadAuthority(join(directory, 'ca'));
   const identity = await issueNode(authority, 'host-a');
@@ -18,14 +18,14 @@ test('an issued node is found again in its files, which only the owner can read'
   for (const path of Object.values(files)) assert.equal(statSync(path).mode & 0o777, 0o600);
 });
 
-test('an authority is never replaced', async () => {
+test('saving a CA never overwrites an existing one', async () => {
   const authority = await createAuthority();
   saveAuthority(join(directory, 'once'), authority);
   const error = { code: 'ERR_DWCP_IDENTITY', message: /already exists/ };
   assert.throws(() => saveAuthority(join(directory, 'once'), authority), error);
 });
 
-test('what would make a handshake fail is refused when it is loaded, with the file named', async () => {
+test('a missing, mismatched or world-readable certificate or key is refused when the identity is loaded', async () => {
   const authority = await createAuthority();
   const files = saveNode(join(directory, 'bad'), await issueNode(authority, 'b'));
   const others = saveNode(join(directory, 'others'), await issueNode(await createAuthority(), 'b'));
@@ -43,7 +43,7 @@ test('what would make a handshake fail is refused when it is loaded, with the fi
   refuses({}, /other users can read/);
 });
 
-test('a node id that is not a plain name is refused', async () => {
+test('no certificate is issued for a host id that is empty, too long or has special characters', async () => {
   const authority = await createAuthority();
   for (const id of ['', '../a', 'a b', 'a, URI:dwcp:node:b', 'x'.repeat(64)]) {
     await assert.rejects(issueNode(authority, id), { code: 'ERR_DWCP_IDENTITY' }, id);

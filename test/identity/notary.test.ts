@@ -17,7 +17,7 @@ async function notaryOf(
   );
 }
 
-test('a proof holds for its host and its text alone, and no part of a proof holds', async () => {
+test('a signature verifies only for its signer and its exact text, and not when it is truncated', async () => {
   const proof = (await notaryOf(ours, 'a')).sign(TEXT);
   const reader = await notaryOf(ours, 'b');
   assert.equal(reader.isSignedBy('a', TEXT, proof), true);
@@ -28,7 +28,7 @@ test('a proof holds for its host and its text alone, and no part of a proof hold
   }
 });
 
-test('a namesake of another authority is believed only where that authority is trusted too', async () => {
+test('a signature by a host of the same name under another CA is accepted only if that CA is trusted too', async () => {
   const proof = (await notaryOf(other, 'a')).sign(TEXT);
   const reader = await notaryOf(ours, 'b');
   assert.equal(reader.isSignedBy('a', TEXT, (await notaryOf(ours, 'a')).sign(TEXT)), true);

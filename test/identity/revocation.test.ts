@@ -49,7 +49,7 @@ function openssl(...args: string[]): string {
   return execFileSync('openssl', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
 }
 
-test('a list is what openssl verifies and reads, with serial numbers of either sign', async () => {
+test('openssl verifies and reads a generated CRL, including serial numbers with the high bit set', async () => {
   const own = authorityDirectory();
   const serials = ['80FF', '7F01', 'C0DE'.repeat(4)];
   const list = await signList(own, serials);
@@ -70,7 +70,7 @@ test('a list is what openssl verifies and reads, with serial numbers of either s
   assert.equal(read.number, 1n);
 });
 
-test('every list goes on from the last one: its number, and what it has', async () => {
+test('each new CRL increments the CRL number and keeps the entries of the previous one', async () => {
   const own = authorityDirectory();
   await signList(own, ['AA']);
   for (let count = 2; count <= 129; count += 1) await signList(own, ['AA', 'BB']);
@@ -80,7 +80,7 @@ test('every list goes on from the last one: its number, and what it has', async 
   assert.deepEqual([read.number, [...read.serials]], [130n, ['AA', 'BB', 'CC']]);
 });
 
-test('the book knows every good certificate of a node, and no other one', async () => {
+test("the CA's record of issued certificates lists all serial numbers of a host, and none of another host", async () => {
   const own = authorityDirectory();
   const serials: string[] = [];
   for (const node of ['a', 'b', 'a']) {
@@ -132,7 +132,7 @@ async function node(): Promise<IdentityFiles & { readonly crlFile: string }> {
   return { ...files, crlFile };
 }
 
-test('a list that is wrong in any respect is refused with its reason, and the one before stays', async () => {
+test('an invalid CRL is refused with the reason, and the previous CRL stays in use', async () => {
   const files = await node();
   const credentials = Credentials.load(files);
   const good = readFileSync(files.crlFile, 'utf8');
@@ -176,7 +176,7 @@ test('a list that is wrong in any respect is refused with its reason, and the on
   assert.equal(changes, 1);
 });
 
-test('an older list is refused: it would let those in again who were revoked since', async () => {
+test('a CRL with a lower number than the one in use is refused', async () => {
   const own = authorityDirectory();
   const files = { ...(await node()), crlFile: crlFileOf(own) };
   await signList(own, []);
@@ -189,7 +189,7 @@ test('an older list is refused: it would let those in again who were revoked sin
   assert.equal(credentials.revocationList?.number, 2n);
 });
 
-test('an authority that may not sign lists is told so, here and at the node', async () => {
+test('a CA without the CRL signing key usage cannot sign a CRL, and hosts refuse a CRL that it signed', async () => {
   const keys = await crypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
   const old = await x509.X509CertificateGenerator.createSelfSigned({
     name: 'CN=dwcp authority',

@@ -90,7 +90,7 @@ for (const [name, settings] of [
   ['admin', (listen: string) => ({ admin: { listen, operators: [] } })],
   ['metrics', (listen: string) => ({ metrics: { listen } })],
 ] as const) {
-  test(`an agent whose ${name} port is taken names the port`, () =>
+  test(`an agent whose ${name} port is in use exits with an error that names the address`, () =>
     takenPort(async (port) => {
       const refusal = await refusedAgent(settings(`127.0.0.1:${port}`));
       assert.equal(refusal.status, 1);
@@ -99,7 +99,7 @@ for (const [name, settings] of [
     }));
 }
 
-test('an agent names the key that it cannot read, and why', async () => {
+test('an agent that cannot read its key file exits with an error that gives the cause', async () => {
   const missing = join(directory, 'no.key.pem');
   const absent = await refusedAgent({ identity: { ...identity, keyFile: missing } });
   assert.equal(absent.status, 1);
@@ -111,7 +111,7 @@ test('an agent names the key that it cannot read, and why', async () => {
   assert.match(folder.message, /EISDIR/);
 });
 
-test('an agent refuses a key that others may read, or that is none', async () => {
+test('an agent refuses a key file that other users can read, or that contains no key', async () => {
   const path = join(directory, 'open.key.pem');
   writeFileSync(path, readFileSync(identity.keyFile));
   chmodSync(path, 0o644);
@@ -126,7 +126,7 @@ test('an agent refuses a key that others may read, or that is none', async () =>
   assert.match(none.message, /garbage\.key\.pem/);
 });
 
-test('an agent refuses a data directory that it cannot have', async () => {
+test('an agent exits with a storage error if it cannot create its data directory', async () => {
   const file = join(directory, 'file');
   writeFileSync(file, '');
   const refusal = await refusedAgent({ dataDir: join(file, 'data') });
@@ -135,7 +135,7 @@ test('an agent refuses a data directory that it cannot have', async () => {
   assert.match(refusal.message, /ENOTDIR/);
 });
 
-test('a demo that is interrupted while it starts leaves nothing behind', async () => {
+test('a demo that is interrupted during start-up leaves no directory and no process behind', async () => {
   for (const afterMs of [0, 100, 250, 400, 800]) {
     const temporary = join(directory, `demo-${afterMs}`);
     mkdirSync(temporary);

@@ -18,7 +18,7 @@ before(async () => {
 });
 after(() => cluster.stop());
 
-test('an agent on an old copy of its data directory ends, and the group goes on', async () => {
+test('an agent started on an old copy of its data directory exits, and the rest of the cluster keeps working', async () => {
   const directory = cluster.dataDirs[2] ?? '';
   await cluster.crash('c');
   cpSync(directory, `${directory}-copy`, { recursive: true });

@@ -36,7 +36,7 @@ const SECRET = 'd1'.repeat(32);
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
-test('a second visit, and another guest with the same contents, take a fraction of the bytes', () =>
+test('the content cache cuts the bytes sent for a returning VM, or one with the same contents, by over 80 %', () =>
   onCluster(async (world) => {
     await world.start('vm');
     const first = await world.move('vm', 'a', 'b');
@@ -59,7 +59,7 @@ test('a second visit, and another guest with the same contents, take a fraction 
     assert.equal(cache.bytes, world.bytesOnDisk('b'));
   }));
 
-test('a second visit of a QEMU guest takes a fraction of the bytes, too', async () => {
+test('the content cache also cuts the bytes sent for a returning QEMU VM by over 80 %', async () => {
   const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
   const { binary, args, env } = JSON.parse(found) as QemuBinary;
   const qemu = { binary, args, env };
@@ -87,7 +87,7 @@ test('a second visit of a QEMU guest takes a fraction of the bytes, too', async 
   );
 });
 
-test('a flipped bit in each page and each entry of a cache costs bytes and never a page', () =>
+test('corrupt pages and index entries in the content cache cause pages to be sent again, never a wrong page', () =>
   onCluster(async (world) => {
     await world.start('vm');
     const first = await world.move('vm', 'a', 'b');
@@ -109,7 +109,7 @@ test('a flipped bit in each page and each entry of a cache costs bytes and never
     assert.equal(lost.duplicatePages, 0, 'entries that do not check tell of nothing');
   }));
 
-test('an agent that is killed while it fills its cache goes on with what is whole', () =>
+test('an agent killed while filling its content cache reuses the complete entries after its restart', () =>
   onCluster(async (world) => {
     await world.start('vm');
     await world.moved('vm', 'a', 'b');

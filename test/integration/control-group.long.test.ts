@@ -30,7 +30,7 @@ function makeGroup(): string | null {
 const group = makeGroup();
 const skip = group === null && 'no writable cgroup v2';
 
-test('guests outlive the whole control group of their agent, and its next life finds them', {
+test("VMs survive the kill of their agent's whole cgroup, and the restarted agent finds them", {
   skip,
 }, async () => {
   assert.ok(group !== null);
@@ -71,7 +71,9 @@ test('guests outlive the whole control group of their agent, and its next life f
   }
 });
 
-test("the tracer of a VM outlives the agent's control group", { skip }, async (t) => {
+test("the tracer of a VM moves to the VM's cgroup, and survives the kill of the agent's cgroup", {
+  skip,
+}, async (t) => {
   const [ofAgent, ofVm] = [makeGroup() ?? assert.fail(), makeGroup() ?? assert.fail()];
   t.after(async () => {
     for (const each of [ofAgent, ofVm]) {

@@ -19,7 +19,7 @@ async function onCluster(work: (a: DemoClient) => Promise<void>): Promise<void> 
 
 const BUSY = { memoryBytes: 16 * MIB, dirtyBytesPerSec: 200 * MIB, zeroShare: 0 };
 
-test('encoding harder moves a guest whose pages change little but all the time', () =>
+test('stronger compression lets a VM with small but constant page changes converge', () =>
   onCluster(async (a) => {
     await a.startGuest('memory', 'vm', BUSY);
     // Unencoded, a round takes a second whatever the machine's speed is.
@@ -30,7 +30,7 @@ test('encoding harder moves a guest whose pages change little but all the time',
     assert.equal(receipt.steps[0], 'compress more');
   }));
 
-test('a guest that dirties faster than its link carries stays, and the error says what was tried', () =>
+test('migrating a VM that dirties memory faster than the link fails with the steps tried, and the VM keeps running', () =>
   onCluster(async (a) => {
     await a.startGuest('memory', 'vm', BUSY);
     const seen: MigrationProgress[] = [];
@@ -53,7 +53,7 @@ test('a guest that dirties faster than its link carries stays, and the error say
     assert.equal(guest?.workload?.invariantHeld, true);
   }));
 
-test('more downtime is taken only up to its ceiling, and the receipt says so', () =>
+test('a migration that does not converge raises its downtime up to the ceiling, and the receipt records that', () =>
   onCluster(async (a) => {
     await a.startGuest('memory', 'vm', BUSY);
     const limits = { maxDowntimeMs: 1, maxDowntimeCeilingMs: 20_000, maxBandwidth: 16 * MIB };

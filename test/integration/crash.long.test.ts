@@ -73,7 +73,7 @@ async function killInPrecopy(source: string, victim: string): Promise<MigrationP
   return phase;
 }
 
-test('a destination that stays away leaves the guest at the source, which hardly notices', async () => {
+test('if the destination agent is killed in pre-copy and stays down, the VM keeps running at the source', async () => {
   assert.equal(await killInPrecopy('a', 'b'), 'precopy');
   const guest = await guestAt('a');
   assert.equal(guest?.state, 'running');
@@ -84,7 +84,7 @@ test('a destination that stays away leaves the guest at the source, which hardly
   await untilEqual(() => guestAt('b'), undefined, 'the orphan of the attempt is gone');
 });
 
-test('a source killed in pre-copy comes back to its running guest, and its move goes on', async () => {
+test('a source agent killed in pre-copy finds its VM still running after a restart, and completes the migration', async () => {
   await clientOf(cluster, 'a').migrate(GUEST, { to: 'c', maxBandwidth: 0 }, () => {});
   const { operations: before } = await until(
     async () => (await guestAt('c'))?.workload,
@@ -98,7 +98,7 @@ test('a source killed in pre-copy comes back to its running guest, and its move 
   assert.equal(await guestAt('c'), undefined);
 });
 
-test('the next move succeeds', async () => {
+test('after the agent crashes, a further migration of the VM succeeds', async () => {
   const receipt = await clientOf(cluster, 'b').migrate(
     GUEST,
     { to: 'a', maxBandwidth: 0 },

@@ -84,27 +84,27 @@ function underway({ a, b }: Two): unknown[] {
 
 /** Encryption as both nodes report it, and how often they warned that there is none. */
 const CASES: readonly (readonly [string, Trust, Trust, string, number])[] = [
-  ['nobody said anything', {}, {}, 'aes-128-gcm', 0],
-  ['one trusts the network, the other one does not', { encryption: 'off' }, {}, 'aes-128-gcm', 1],
+  ['neither host configures encryption', {}, {}, 'aes-128-gcm', 0],
+  ['only one host turns encryption off', { encryption: 'off' }, {}, 'aes-128-gcm', 1],
   [
-    'one wants long keys, the other one trusts this peer alone',
+    'one host asks for AES-256 and the other trusts the network to that peer',
     { trustedNetwork: true },
     { cipher: 'aes-256-gcm' },
     'aes-256-gcm',
     1,
   ],
   [
-    'a word about the peer stands above the one about all',
+    'a per-peer setting overrides the host-wide encryption off',
     { encryption: 'off', trustedNetwork: false },
     { encryption: 'off' },
     'aes-128-gcm',
     1,
   ],
-  ['both trust it', { encryption: 'off' }, { trustedNetwork: true }, 'off', 2],
+  ['both hosts trust the network', { encryption: 'off' }, { trustedNetwork: true }, 'off', 2],
 ];
 
 for (const [what, ofA, ofB, wanted, warnings] of CASES) {
-  test(`${what}: guests travel under ${wanted}, verified, and both nodes say so`, async () => {
+  test(`when ${what}, a VM migrates with encryption ${wanted}, and both hosts report that`, async () => {
     const nodes = await two(ofA, ofB);
     try {
       const receipt = await moved(nodes);

@@ -57,7 +57,7 @@ async function caughtUp(node: string): Promise<void> {
   });
 }
 
-test('a dry run shows the plan and moves nothing', async () => {
+test('a dry run of an evacuation shows the plan and migrates no VM', async () => {
   const [plan] = await dwcp('a', 'evacuate', 'b', '--dry-run');
   assert.equal(plan?.state, 'proposed');
   assert.deepEqual(plan.moves.map(({ vm }) => vm).sort(), GUESTS);
@@ -65,7 +65,7 @@ test('a dry run shows the plan and moves nothing', async () => {
   assert.deepEqual(await guestsOf('b'), GUESTS);
 });
 
-test('a host is emptied through the agent of another, and what was shown first is what happened', async () => {
+test("a host is evacuated through another host's agent, and the migrations match the plan shown first", async () => {
   const plans = await dwcp('a', 'evacuate', 'b');
   const [shown, last] = [plans[0], plans.at(-1)];
   assert.ok(shown && last);
@@ -86,7 +86,7 @@ test('a host is emptied through the agent of another, and what was shown first i
   for (const { vm, to } of last.moves) assert.equal(owners.get(vm), to);
 });
 
-test('moves by plans and by hand stand in one list, with who asked', async () => {
+test('planned and manual migrations appear in one list, each with who requested it', async () => {
   const [vm = ''] = await guestsOf('a');
   await clientOf('a').migrate(vm, { to: 'c' }, () => {});
   const { moves } = await clientOf('c').moves();
@@ -94,14 +94,14 @@ test('moves by plans and by hand stand in one list, with who asked', async () =>
   assert.deepEqual([...new Set(askers)].sort(), ['a plan', 'operator hand']);
 });
 
-test('a plan that would miss its deadline is not begun', async () => {
+test('an evacuation that would miss its deadline is refused before any VM migrates', async () => {
   const before = (await clientOf('a').plans()).length;
   const refused = dwcp('a', 'evacuate', 'c', '--by', '0.1s');
   await assert.rejects(refused, /may miss the deadline \(.+\); nothing was migrated/);
   assert.equal((await clientOf('a').plans()).length, before);
 });
 
-test('a plan that is stopped begins nothing more, and says what was left', async () => {
+test('a stopped evacuation starts no more migrations, and lists the VMs that remain on the host', async () => {
   const [host = ''] = (await guestsOf('a')).length > 0 ? ['a'] : ['c'];
   const client = clientOf('b');
   const proposed = await client.proposePlan({ type: 'evacuate', subject: host });
@@ -117,7 +117,7 @@ test('a plan that is stopped begins nothing more, and says what was left', async
   assert.deepEqual(await guestsOf(host), stopped.sort());
 });
 
-test('a plan outlives the agent that runs it, killed with moves under way', async () => {
+test('an evacuation finishes after the agent that runs it is killed mid-migration and restarted', async () => {
   await caughtUp('b');
   const owners = (await clientOf('b').status()).owners;
   const host = ['a', 'c'].find((node) => owners.some(({ owner }) => owner === node)) ?? 'a';
@@ -152,7 +152,7 @@ test('a plan outlives the agent that runs it, killed with moves under way', asyn
   );
 });
 
-test('a held evacuation moves nothing until its cutover', async () => {
+test('with --hold, an evacuation leaves all VMs on their host until the cutover', async () => {
   await caughtUp('b');
   const host = (await clientOf('b').status()).owners[0]?.owner ?? '';
   const before = await guestsOf(host);
@@ -164,7 +164,7 @@ test('a held evacuation moves nothing until its cutover', async () => {
   await until(async () => (await guestsOf(host)).length === 0, 'the host is empty');
 });
 
-test('what is said of a VM at one agent counts for the plans of every other', async () => {
+test('placement rules set through one agent apply to the plans of the other agents', async () => {
   const rules = { ...NO_RULES, isPinned: true, requires: { site: ['here'] } };
   await caughtUp('a');
   const [owner] = (await clientOf('a').status()).owners;
@@ -181,7 +181,7 @@ test('what is said of a VM at one agent counts for the plans of every other', as
   assert.equal(there?.host, owner.owner);
 });
 
-test('an unknown host is refused with the cause', async () => {
+test('evacuating an unknown host is refused with ERR_DWCP_PEER_UNKNOWN', async () => {
   const refused = clientOf('a').proposePlan({ type: 'evacuate', subject: 'nowhere' });
   await assert.rejects(refused, { code: 'ERR_DWCP_PEER_UNKNOWN' });
 });

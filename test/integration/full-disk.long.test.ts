@@ -88,28 +88,37 @@ async function assertRefused(node: string): Promise<void> {
   await until(async () => (await operations()) !== first, 'the guest works on');
 }
 
-test('a destination without a byte left refuses the guest', { skip: needsRoot }, () =>
-  withFullDisk('b', () => assertRefused('b')),
+test(
+  'a migration to a destination with a full disk fails, and the VM stays at the source',
+  { skip: needsRoot },
+  () => withFullDisk('b', () => assertRefused('b')),
 );
 
-test('a source that cannot note its fence keeps the guest', { skip: needsRoot }, () =>
-  withFullDisk('a', () => assertRefused('a')),
+test(
+  "a migration fails if the source's disk is too full to record the freeze, and the VM stays there",
+  { skip: needsRoot },
+  () => withFullDisk('a', () => assertRefused('a')),
 );
 
-test('a new guest on a full disk is refused, and is not left running', { skip: needsRoot }, () =>
-  withFullDisk('c', async () => {
-    const starting = clientOf(cluster, 'c').startGuest('memory', 'more', { memoryBytes: 2 ** 20 });
-    await assert.rejects(starting, (error: unknown) => {
-      assert.ok(error instanceof DwcpError);
-      assert.equal(error.code, 'ERR_DWCP_STORAGE');
-      assert.match(error.message, /ENOSPC/);
-      return true;
-    });
-    assert.deepEqual(await clientOf(cluster, 'c').guests(), []);
-  }),
+test(
+  'starting a VM on a host with a full disk fails, and leaves no VM running',
+  { skip: needsRoot },
+  () =>
+    withFullDisk('c', async () => {
+      const starting = clientOf(cluster, 'c').startGuest('memory', 'more', {
+        memoryBytes: 2 ** 20,
+      });
+      await assert.rejects(starting, (error: unknown) => {
+        assert.ok(error instanceof DwcpError);
+        assert.equal(error.code, 'ERR_DWCP_STORAGE');
+        assert.match(error.message, /ENOSPC/);
+        return true;
+      });
+      assert.deepEqual(await clientOf(cluster, 'c').guests(), []);
+    }),
 );
 
-test('a host without QEMU says so, and how to get one', async () => {
+test('starting a QEMU VM on a host without QEMU fails with a hint on how to install it', async () => {
   const starting = clientOf(cluster, 'a').startGuest('qemu', 'other', { args: ['-m', '64'] });
   await assert.rejects(starting, (error: unknown) => {
     assert.ok(error instanceof DwcpError);
@@ -120,7 +129,7 @@ test('a host without QEMU says so, and how to get one', async () => {
   });
 });
 
-test('with room again the next attempt succeeds', async () => {
+test('once the disks have free space again, the migration succeeds', async () => {
   const { status, stderr } = await migrate();
   assert.equal(status, 0, stderr);
   const [guest] = await clientOf(cluster, 'b').guests();

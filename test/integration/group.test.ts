@@ -16,7 +16,7 @@ after(() => {
   return fleet.end();
 });
 
-test('a host that founded nothing joins the group and follows its log without a vote', async () => {
+test('a host that is not an initial voter joins the cluster and replicates its log as a non-voter', async () => {
   const [a, d] = [fleet.node('a'), fleet.node('d')];
   await until(() => a.groupMembers().length === 4, 'd joined');
   assert.deepEqual(
@@ -34,7 +34,7 @@ test('a host that founded nothing joins the group and follows its log without a 
   assert.deepEqual(d.group().voters, ['a', 'b', 'c']);
 });
 
-test('a VM moves to a host without a vote', async () => {
+test('a VM migrates to a non-voting host', async () => {
   const [a, d] = [fleet.node('a'), fleet.node('d')];
   await until(() => a.peers().find(({ id }) => id === 'd')?.connected === true, 'd is connected');
   const receipt = await a.migrate('vm1', { to: 'd' }).done;
@@ -45,14 +45,14 @@ test('a VM moves to a host without a vote', async () => {
   );
 });
 
-test('the signed record of that host tells the others of its new guest', async () => {
+test('the signed host record of the non-voter reports its new VM to the other hosts', async () => {
   const record = () => fleet.node('b').groupMembers().at(-1)?.record;
   await until(() => record()?.guests === 1, 'b holds the new record of d');
   assert.equal(record()?.guestBytes, 2 ** 20);
   assert.equal(record()?.versions['node'], process.versions.node);
 });
 
-test('a voter is replaced through a learner', async () => {
+test('a failed voter is replaced by promoting a learner', async () => {
   const a = fleet.node('a');
   await fleet.stop('c');
   await until(() => ![null, 'c'].includes(a.group().leader), 'a host that runs leads');

@@ -17,7 +17,7 @@ const seed = Number(process.env['DWCP_KILLS_SEED'] ?? Date.now() % 1_000_000);
 function outlives(make: () => Arm, share: number): void {
   const count = Number(process.env['DWCP_KILLS'] ?? Math.ceil(scenarios.length * share));
   const arm = make();
-  const name = `a ${arm.kind} guest outlives ${count} moves that fail, seed ${seed}`;
+  const name = `a ${arm.kind} VM survives ${count} migrations with a killed agent or a cut connection, seed ${seed}`;
   test(name, { timeout: 1_200_000 }, async (t) => {
     const order = new Draw(seed).shuffled(scenarios);
     const moves = await FaultyMoves.start(arm);
@@ -44,7 +44,8 @@ function nameOf({ action, victim, seenBy, step, isClaimed }: Scenario): string {
   return `${action} at the ${victim} ${where}${isClaimed ? ', claimed' : ''}`;
 }
 
-test('every step has its turn', () => assert.ok(scenarios.length >= 50));
+test('there are at least 50 fault scenarios to choose from', () =>
+  assert.ok(scenarios.length >= 50));
 
 const memoryShare = process.env['DWCP_CI'] === 'gate' ? 1 / 4 : 1 / 2;
 outlives(memoryArm, memoryShare);

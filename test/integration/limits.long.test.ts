@@ -60,7 +60,7 @@ async function limitOfLink(): Promise<number | undefined> {
   return (await a.status()).peers.find(({ id }) => id === 'b')?.maxBandwidth;
 }
 
-test('both sides report the congestion control that the kernel gave', async () => {
+test('both ends of a link report the TCP congestion control algorithm that the kernel applied', async () => {
   for (const [client, peer] of [
     [a, 'b'],
     [b, 'a'],
@@ -74,7 +74,7 @@ test('both sides report the congestion control that the kernel gave', async () =
   }
 });
 
-test('a migration keeps to its limit, one more than allowed waits, and a lifted limit acts at once', async () => {
+test('migrations obey their bandwidth limit, queue beyond the concurrency limit, and speed up when the limit is lifted', async () => {
   const begunMs = performance.now();
   // 128 MiB at 8 MiB/s would take 16 s.
   const first = move('vm1', 8 * MIB);
@@ -113,7 +113,7 @@ test('a migration keeps to its limit, one more than allowed waits, and a lifted 
   await assert.rejects(move('vm3', 2 ** 60).done, { code: 'ERR_DWCP_USAGE' });
 });
 
-test('a limit can be lowered while a migration runs, also through its destination', async () => {
+test("a running migration's bandwidth limit can be lowered through its source or its destination", async () => {
   // Host b stores its records after the receipts, and refuses new migrations until then.
   await until(
     async () => (await b.migrations()).every(hasEnded),

@@ -51,7 +51,7 @@ async function guestOperations(): Promise<number> {
   return guest.workload?.operations ?? 0;
 }
 
-test('an agent whose log cannot be written ends, its guest runs on, and it comes back to it', async () => {
+test('an agent that cannot write its consensus log exits, its VM keeps running, and a restart manages it again', async () => {
   const before = await guestOperations();
   const ended = cluster.exited('c');
   // Stop the agent's files from growing, as on a full disk.

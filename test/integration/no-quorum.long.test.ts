@@ -34,7 +34,7 @@ function refusal(...missing: readonly string[]): (error: unknown) => boolean {
   };
 }
 
-test('an agent without a majority keeps its guest, starts and moves nothing, and says whom it misses', async () => {
+test('an agent without a quorum keeps its VM running, refuses starts and migrations, and names the unreachable hosts', async () => {
   await Promise.all([cluster.crash('b'), cluster.crash('c')]);
   await until(async () => {
     const { leader, problem } = (await clientOf(cluster, 'a').status()).group;
@@ -59,7 +59,7 @@ test('an agent without a majority keeps its guest, starts and moves nothing, and
   await until(async () => (await operations()) > first, 'the guest works on');
 });
 
-test('once one of them is back everything works again', async () => {
+test('starts and migrations work again once a second voter restores the quorum', async () => {
   await cluster.restart('b');
   await until(async () => {
     const { group, peers } = await clientOf(cluster, 'a').status();

@@ -34,7 +34,7 @@ before(async () => {
 
 after(() => fleet.end());
 
-test('a state reaches every host, and of its next version only the changed chunk travels', async () => {
+test('published state reaches every host, and an update sends only the changed chunk', async () => {
   const told: string[] = [];
   fleet.node('c').events$.subscribe((event) => event.type === 'state' && told.push(event.name));
   assert.deepEqual(await publish('image', image), [image.length, image.length]);
@@ -44,7 +44,7 @@ test('a state reaches every host, and of its next version only the changed chunk
   assert.equal(readdirSync(folderOf('c', 'image')).length, 5, 'four chunks and the manifest');
 });
 
-test('a state outlives a restart, and a damaged chunk is told of and fetched again', async () => {
+test('published state survives a restart, and a damaged chunk is reported and fetched again', async () => {
   await fleet.stop('b');
   const [chunk = ''] = readdirSync(folderOf('b', 'image')).sort();
   writeFileSync(join(folderOf('b', 'image'), chunk), 'rotten bytes', { flag: 'r+' });
@@ -55,7 +55,7 @@ test('a state outlives a restart, and a damaged chunk is told of and fetched aga
   assert.equal(ofC, 0);
 });
 
-test('text travels compressed, and a state may be empty', async () => {
+test('published text is sent compressed, and published state can be empty or removed', async () => {
   const text = Buffer.from(
     Array.from({ length: 50_000 }, (_, at) => `vm-${at} runs on host-${at % 7}\n`).join(''),
   );
@@ -69,7 +69,7 @@ test('text travels compressed, and a state may be empty', async () => {
   );
 });
 
-test('a host that cannot store is named, and the host behind it gets the state', async () => {
+test('publishing fails with the name of a host that cannot store the state, and the next host still receives it', async () => {
   writeFileSync(folderOf('b', 'blocked'), '');
   await assert.rejects(publish('blocked', image), {
     code: 'ERR_DWCP_STORAGE',
@@ -78,7 +78,7 @@ test('a host that cannot store is named, and the host behind it gets the state',
   assert.equal((await read('c', 'blocked'))?.length, image.length);
 });
 
-test('wrong names, hosts and sizes are refused', async () => {
+test('publishing refuses an invalid name, an unknown host and oversized state', async () => {
   const { state } = fleet.node('a');
   await assert.rejects(state.publish('../x', image, { to }), { code: 'ERR_DWCP_USAGE' });
   await assert.rejects(state.read({ origin: '../a', name: 'x' }), { code: 'ERR_DWCP_USAGE' });
@@ -88,7 +88,7 @@ test('wrong names, hosts and sizes are refused', async () => {
   });
 });
 
-test('a publication whose signal has already aborted stores nothing', async () => {
+test('publishing with an already aborted signal stores nothing', async () => {
   const options = { to, signal: AbortSignal.abort() };
   await assert.rejects(fleet.node('a').state.publish('never', image, options), {
     code: 'ERR_DWCP_CANCELLED',
@@ -96,7 +96,7 @@ test('a publication whose signal has already aborted stores nothing', async () =
   assert.equal(await read('a', 'never'), null);
 });
 
-test('a publication that its caller gave up is not sent on, and its name is free at once', async () => {
+test('a publication that timed out or was aborted is not sent further, and its name can be reused at once', async () => {
   const { state } = fleet.node('a');
   const note = Buffer.from('note');
   await fleet.stop('c');

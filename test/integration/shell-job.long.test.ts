@@ -28,7 +28,7 @@ const WATCH_MS = 1_000;
 
 for (const make of [memoryArm, qemuArm]) {
   const arm = make();
-  test(`a frozen ${arm.kind} guest stays frozen when its agent, a shell job, is killed`, async () => {
+  test(`a frozen ${arm.kind} VM stays frozen when its agent, running as a shell job, is killed`, async () => {
     const cluster = await startCluster({
       settings: arm.settings,
       program: FAULTY_AGENT,

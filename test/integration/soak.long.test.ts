@@ -14,7 +14,7 @@ const RUNS = 4;
 const RUNS_AGAIN_WITHIN_MS = 60_000;
 const everything = { guests: GUESTS, victims: VICTIMS, faults: FAULTS, step: null };
 
-test('a source that is cut off with a fenced guest does not wake it, however long that lasts', async () => {
+test('a source that is cut off from the quorum does not resume its frozen VM, even during a long partition', async () => {
   const step = stepsOfMove().find((each) => each.step === 'before put arrival');
   assert.ok(step !== undefined, 'the destination keeps what arrived before it settles it');
   const cells = cellsOf({
@@ -38,7 +38,7 @@ test('a source that is cut off with a fenced guest does not wake it, however lon
 });
 
 for (const guest of GUESTS) {
-  test(`a ${guest} guest runs in one place through faults at any step`, async (t) => {
+  test(`a ${guest} VM runs on exactly one host despite faults at random steps of its migrations`, async (t) => {
     const seed = Number(process.env['DWCP_SOAK_SEED'] ?? Date.now() % 1_000_000);
     t.diagnostic(`seed ${seed}`);
     const all = cellsOf({ ...everything, guests: [guest] });

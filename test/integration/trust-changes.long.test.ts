@@ -141,7 +141,7 @@ function linkNews(): string[] {
   );
 }
 
-test('both hosts exchange their certificates and the old ones are revoked while a guest moves: it arrives, verified', async () => {
+test('a migration completes verified while both hosts renew their certificates and the old ones are revoked', async () => {
   const old = [serialOf('a'), serialOf('b')];
   const session = await underway('a', 'b');
   events.length = 0;
@@ -174,7 +174,7 @@ test('both hosts exchange their certificates and the old ones are revoked while 
   assert.equal(guestAt('a'), undefined);
 });
 
-test('a destination that is revoked in the middle gets no further: the guest runs on where it is, and moves elsewhere', async () => {
+test("revoking the destination's certificate fails a running migration; the VM keeps running and can migrate elsewhere", async () => {
   await until(() => peerOf('b', 'a').connected && peerOf('b', 'c').connected, 'b has its links');
   await nodeOf('b').migrate(GUEST, { to: 'a' }).done;
   const pid = guestAt('a')?.pid;
@@ -212,7 +212,7 @@ test('a destination that is revoked in the middle gets no further: the guest run
   assert.equal(receipt.verified, true);
 });
 
-test('with a new certificate the host is taken back, without a restart of anybody', async () => {
+test('a revoked host rejoins with a new certificate, without any agent restarting', async () => {
   await renew('b');
   for (const id of ['a', 'c'] as const) {
     await until(() => peerOf(id, 'b').connected, `${id} takes b back`);

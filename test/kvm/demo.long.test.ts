@@ -10,7 +10,9 @@ import { demoQemu } from '../../src/lab/linux-guest.ts';
 const noKvm = await whyNoKvm(await demoQemu());
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
 
-test('the demo migrates a VM under KVM on the direct path, with no setting', { skip }, async () => {
+test('the demo migrates a VM under KVM on the direct path with default settings', {
+  skip,
+}, async () => {
   const args = ['demo', '--guest', 'qemu', '--size', '128MiB', '--json'];
   const { stdout } = await promisify(execFile)(
     process.execPath,

@@ -59,7 +59,7 @@ async function migrated(
   return receipt;
 }
 
-test(`a KVM guest with kvmclock migrates directly ${MIGRATIONS} times, and a strict comparison finds no difference`, {
+test(`a KVM VM with kvmclock migrates on the direct path ${MIGRATIONS} times, and strict verification finds no difference`, {
   skip,
 }, async (t) => {
   const nodes = await withVm(t);
@@ -70,7 +70,7 @@ test(`a KVM guest with kvmclock migrates directly ${MIGRATIONS} times, and a str
   await nodes.countsOn(LAP_TICKS);
 });
 
-test("a KVM guest with shared RAM migrates by QEMU's stream, and then directly again", {
+test("a KVM VM with shared RAM migrates through QEMU's migration stream, and then on the direct path again", {
   skip,
 }, async (t) => {
   const nodes = await withVm(t);
@@ -80,7 +80,7 @@ test("a KVM guest with shared RAM migrates by QEMU's stream, and then directly a
   await nodes.countsOn(LAP_TICKS);
 });
 
-test("with directUnderKvm off a KVM guest migrates by QEMU's stream, and the reason names the setting", {
+test("with directUnderKvm off, a KVM VM migrates through QEMU's migration stream, and the reason names the setting", {
   skip,
 }, async (t) => {
   const nodes = await withVm(t, { directUnderKvm: false });

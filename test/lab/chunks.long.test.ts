@@ -8,7 +8,7 @@ import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-judge.ts';
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 const KIB = 2 ** 10;
 
-it('on a slow way, pages that go as they are go in small chunks, whatever the mode says', {
+it('on a slow link, uncompressed pages are sent in small chunks, even in datacenter mode', {
   skip: needsRoot,
   timeout: 60_000,
 }, async () => {

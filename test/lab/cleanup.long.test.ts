@@ -46,8 +46,10 @@ async function assertNothingLeft({ guardian, mark }: RunningLab): Promise<void> 
   await until(() => namespacesLeft(guardian).length === 0, 'no namespaces are left');
 }
 
-describe('the lab leaves no namespace and no process', { skip: needsRoot }, () => {
-  it('when its command ends, whose exit code it ends with', { timeout: 30_000 }, async () => {
+describe('the network lab leaves no namespace and no process behind', { skip: needsRoot }, () => {
+  it("when its command exits, and passes on the command's exit code", {
+    timeout: 30_000,
+  }, async () => {
     const script = 'echo $LAB_A; ping -q -c 1 $LAB_ADDRESS_B >/dev/null || exit 9; exit 7';
     const lab = spawn(process.execPath, [LAB, '--profile', 'metro', '--', 'sh', '-c', script], {
       stdio: ['ignore', 'pipe', 'inherit'],
@@ -61,28 +63,30 @@ describe('the lab leaves no namespace and no process', { skip: needsRoot }, () =
   });
 
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGKILL'] as const) {
-    it(`when the command line gets ${signal}`, { timeout: 30_000 }, async () => {
+    it(`when its command-line process receives ${signal}`, { timeout: 30_000 }, async () => {
       const lab = await startLab();
       lab.process.kill(signal);
       await assertNothingLeft(lab);
     });
   }
 
-  it('when the process that carries packets is killed', { timeout: 30_000 }, async () => {
+  it('when its packet-forwarding process is killed', { timeout: 30_000 }, async () => {
     const lab = await startLab();
     process.kill(carrierOf(lab), 'SIGKILL');
     await assertNothingLeft(lab);
     lab.process.kill('SIGKILL');
   });
 
-  it('when the process that would clean up is killed', { timeout: 30_000 }, async () => {
+  it('when its clean-up process is killed', { timeout: 30_000 }, async () => {
     const lab = await startLab();
     process.kill(lab.guardian, 'SIGKILL');
     await assertNothingLeft(lab);
     lab.process.kill('SIGKILL');
   });
 
-  it('once the next one starts, when both were killed at once', { timeout: 30_000 }, async () => {
+  it('once another lab starts, if its forwarding and clean-up processes were killed together', {
+    timeout: 30_000,
+  }, async () => {
     const lab = await startLab();
     const both = [lab.guardian, carrierOf(lab)];
     for (const pid of both) process.kill(pid, 'SIGSTOP');

@@ -26,8 +26,8 @@ function runs(numbers: readonly number[]): number {
   return numbers.filter((number, index) => numbers[index - 1] !== number - 1).length;
 }
 
-describe('a packet on a link of the lab', { skip: needsRoot }, () => {
-  it('keeps its place in spite of jitter, unless asked otherwise', LIMIT, async () => {
+describe('an emulated network link', { skip: needsRoot }, () => {
+  it('keeps packets in order despite jitter, unless reordering is turned on', LIMIT, async () => {
     await onLink(link({ ...UNLIMITED, jitterMs: 40 }), async (wan) => {
       const kept = await throwDatagrams(wan, 500);
       assert.equal(kept.length, 500);
@@ -39,37 +39,45 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
     });
   });
 
-  it('is lost again by the same seed, and not by another', LIMIT, async () => {
-    const shape = link({ ...UNLIMITED, lossPercent: 5 });
-    const lostBy = (seed: number) =>
-      onLink(shape, async (wan) => missing(await throwDatagrams(wan, 2000), 2000), seed);
-    const first = await lostBy(7);
-    assert.ok(first.length > 50 && first.length < 150, `${first.length} of 2000 at 5 %`);
-    assert.deepEqual(await lostBy(7), first);
-    assert.notDeepEqual(await lostBy(8), first);
-  });
+  it(
+    'drops the same packets with the same seed, and different ones with another seed',
+    LIMIT,
+    async () => {
+      const shape = link({ ...UNLIMITED, lossPercent: 5 });
+      const lostBy = (seed: number) =>
+        onLink(shape, async (wan) => missing(await throwDatagrams(wan, 2000), 2000), seed);
+      const first = await lostBy(7);
+      assert.ok(first.length > 50 && first.length < 150, `${first.length} of 2000 at 5 %`);
+      assert.deepEqual(await lostBy(7), first);
+      assert.notDeepEqual(await lostBy(8), first);
+    },
+  );
 
-  it('is lost along with its neighbours where losses come in bursts', LIMIT, async () => {
-    const shape = link({ ...UNLIMITED, lossPercent: 10, burstPackets: 10 });
-    await onLink(shape, async (wan) => {
-      const lost = missing(await throwDatagrams(wan, 6000), 6000);
-      const { ab } = await wan.stats();
-      assert.equal(ab.lostPackets, lost.length);
-      assert.equal(ab.lostRuns, runs(lost));
-      // Expect about 60 bursts. Five standard deviations are 4.5 percentage points of loss, and two
-      // thirds of the burst length.
-      assert.ok(lost.length > 300 && lost.length < 900, `${lost.length} lost`);
-      const length = lost.length / runs(lost);
-      assert.ok(length > 5 && length < 17, `${length} a burst`);
-    });
-    await onLink(link({ ...UNLIMITED, lossPercent: 10 }), async (wan) => {
-      const lost = missing(await throwDatagrams(wan, 3000), 3000);
-      const length = lost.length / runs(lost);
-      assert.ok(length < 1.4, `${length} in a row by chance`);
-    });
-  });
+  it(
+    'drops consecutive packets if burst loss is configured, and single ones otherwise',
+    LIMIT,
+    async () => {
+      const shape = link({ ...UNLIMITED, lossPercent: 10, burstPackets: 10 });
+      await onLink(shape, async (wan) => {
+        const lost = missing(await throwDatagrams(wan, 6000), 6000);
+        const { ab } = await wan.stats();
+        assert.equal(ab.lostPackets, lost.length);
+        assert.equal(ab.lostRuns, runs(lost));
+        // Expect about 60 bursts. Five standard deviations are 4.5 percentage points of loss, and two
+        // thirds of the burst length.
+        assert.ok(lost.length > 300 && lost.length < 900, `${lost.length} lost`);
+        const length = lost.length / runs(lost);
+        assert.ok(length > 5 && length < 17, `${length} a burst`);
+      });
+      await onLink(link({ ...UNLIMITED, lossPercent: 10 }), async (wan) => {
+        const lost = missing(await throwDatagrams(wan, 3000), 3000);
+        const length = lost.length / runs(lost);
+        assert.ok(length < 1.4, `${length} in a row by chance`);
+      });
+    },
+  );
 
-  it('does not meet the bad time of a second ago', LIMIT, async () => {
+  it('does not continue a loss burst across a pause in the traffic', LIMIT, async () => {
     // A packet takes 0.1 ms, so a loss burst lasts about 1 ms. The sender pauses for 5 ms after
     // every 50 datagrams.
     const shape = link({ ...UNLIMITED, rateBitsPerSec: 120e6, lossPercent: 40, burstPackets: 10 });
@@ -83,7 +91,7 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
     });
   });
 
-  it('survives a bad time that takes only some of its packets', LIMIT, async () => {
+  it('drops only the configured share of the packets during a loss burst', LIMIT, async () => {
     const shape = link({
       ...UNLIMITED,
       lossPercent: 10,
@@ -98,7 +106,7 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
     });
   });
 
-  it('is dropped at the end of a full queue, and only there', LIMIT, async () => {
+  it('drops packets from the tail of a full queue, and no others', LIMIT, async () => {
     const shape = link({ rateBitsPerSec: 10, roundTripMs: 2, queueBytes: 20_000 });
     await onLink(shape, async (wan) => {
       // The initial rate is so low that no packet leaves until all have reached the queue.
@@ -110,7 +118,7 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
     });
   });
 
-  it('is lost while the link is cut, in the direction that is', LIMIT, async () => {
+  it('drops all packets while it is cut, in the cut direction only', LIMIT, async () => {
     await onLink(link(UNLIMITED), async (wan) => {
       await wan.set({ cut: true }, 'ab');
       assert.deepEqual(await throwDatagrams(wan, 20), []);
@@ -121,7 +129,7 @@ describe('a packet on a link of the lab', { skip: needsRoot }, () => {
     });
   });
 
-  it('finds a link that a refused change left as it was', LIMIT, async () => {
+  it('keeps its settings when an invalid change is refused', LIMIT, async () => {
     await onLink(link(UNLIMITED), async (wan) => {
       await assert.rejects(wan.set({ lossPercent: 100, roundTripMs: -1 }), /roundTripMs=-1/);
       await assert.rejects(wan.set({ lossPercent: 60, burstPackets: 1.1 }), /burstPackets/);

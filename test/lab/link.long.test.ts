@@ -15,9 +15,11 @@ function faults({ overruns, refused, deviceDrops }: WanDirectionStats): number {
   return overruns + refused + deviceDrops;
 }
 
-describe('a link of the lab', { skip: needsRoot }, () => {
+describe('an emulated network link', { skip: needsRoot }, () => {
   for (const profile of Object.keys(PROFILES) as WanProfile[]) {
-    it(`is what the profile ${profile} says, by ping and iperf3`, { timeout }, async () => {
+    it(`matches the profile ${profile} when measured with ping and iperf3`, {
+      timeout,
+    }, async () => {
       await withWan({ profile }, async (wan) => {
         let measured = await measureLink(wan, EFFORT);
         // Retrying is safe: load can make a measurement worse, but cannot make a bad link look
@@ -35,14 +37,14 @@ describe('a link of the lab', { skip: needsRoot }, () => {
 
   const honest = link({ rateBitsPerSec: 20e6, roundTripMs: 60, lossPercent: 3 });
   const lied: readonly (readonly [string, Partial<WanShape>, RegExp])[] = [
-    ['10 % too slow', { roundTripMs: 66 }, /round trip/],
-    ['too early', { roundTripMs: 55 }, /round trip/],
+    ['10 % above its round-trip time', { roundTripMs: 66 }, /round trip/],
+    ['below its round-trip time', { roundTripMs: 55 }, /round trip/],
     ['a quarter below its rate', { rateBitsPerSec: 15e6 }, /rate/],
     ['without the losses it claims', { lossPercent: 0 }, /loss/],
     ['twice as lossy as it claims', { lossPercent: 6 }, /loss/],
   ];
   for (const [what, lie, found] of lied) {
-    it(`is caught when it is ${what}`, { timeout }, async () => {
+    it(`fails the measurement against its profile when it is ${what}`, { timeout }, async () => {
       await withWan({ profile: honest }, async (wan) => {
         await wan.set(lie);
         // On a busy machine, a link that is too fast may occasionally measure as correct, but not

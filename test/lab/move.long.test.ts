@@ -10,7 +10,7 @@ const END = fileURLToPath(new URL('move-end.js', import.meta.url));
 const MEMORY_BYTES = 48 * 2 ** 20;
 const ROUND_TRIP_MS = 10;
 
-it('a guest moves over the metro link, byte for byte', {
+it('a VM migrates over the emulated metro link, and its memory is verified', {
   skip: needsRoot,
   timeout: 120_000,
 }, async () => {

@@ -35,7 +35,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
 
   after(
     'Perform',
-    'both wait, and Finish and Confirm work on new connections',
+    'source and destination stay paused, and Finish and Confirm work on new connections',
     async (move, { source, destination }) => {
       const { domain } = move;
       for (const libvirt of [move.near, move.far]) {
@@ -70,7 +70,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
 
   after(
     'Prepare',
-    'the end of its connection ends the job, and the destination QEMU',
+    'closing the connections ends the migration job and the destination QEMU',
     async (move, { source, destination }) => {
       move.near.close();
       move.far.close();
@@ -94,7 +94,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
 
   after(
     'Prepare',
-    'a cut at the switchover resumes the source beside a stale destination',
+    'cutting the stream at switchover resumes the source, and leaves the destination paused',
     async (move, { source, destination }) => {
       move.stream.dropAnswers();
       const performed = begin(move.perform);
@@ -108,17 +108,21 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
     },
   );
 
-  after('Prepare', 'a restart at the switchover resumes the source', async (move, { source }) => {
-    move.stream.dropAnswers();
-    begin(move.perform);
-    await move.reaches(source, WAITING);
-    await source.restartDaemon();
-    await move.reaches(source, 'running');
-  });
+  after(
+    'Prepare',
+    'restarting the source libvirtd at switchover resumes the source',
+    async (move, { source }) => {
+      move.stream.dropAnswers();
+      begin(move.perform);
+      await move.reaches(source, WAITING);
+      await source.restartDaemon();
+      await move.reaches(source, 'running');
+    },
+  );
 
   after(
     'Perform',
-    'the job holds a resume back until its connection ends',
+    'the migration job blocks a resume until its connection closes',
     async (move, { source, settle }) => {
       const operator = await source.connect();
       const resumed = begin((done) => operator.resume(move.domain, done));
@@ -132,7 +136,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
 
   after(
     'Perform',
-    'a restart forgets the job and leaves the source paused',
+    'restarting the source libvirtd drops the job and leaves the source paused',
     async (move, { source }) => {
       await source.restartDaemon();
       assert.deepEqual([await move.hasJob(), await move.state(source)], [false, WAITING]);
@@ -145,14 +149,18 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
     },
   );
 
-  after('Perform', 'a restart kills the destination QEMU', async (move, { destination }) => {
-    await destination.restartDaemon();
-    await move.reaches(destination, 'off');
-  });
+  after(
+    'Perform',
+    'restarting the destination libvirtd kills the destination QEMU',
+    async (move, { destination }) => {
+      await destination.restartDaemon();
+      await move.reaches(destination, 'off');
+    },
+  );
 
   after(
     'Perform',
-    'a restart spares a destination that has run',
+    'restarting the destination libvirtd after Finish leaves the domain running',
     async (move, { destination, settle }) => {
       await move.ask(move.finish);
       await destination.restartDaemon();
@@ -163,7 +171,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
 
   after(
     'Perform',
-    'a frozen QEMU whose connection ends hangs libvirtd until it is thawed',
+    'closing the connection while QEMU is frozen hangs libvirtd until QEMU is thawed',
     async (move, { source, settle, until }) => {
       const other = await source.connect();
       source.signalQemu(move.domain.name, 'SIGSTOP');

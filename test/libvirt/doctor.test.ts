@@ -12,7 +12,7 @@ function versionStatus(version: string): string | undefined {
   return findings.find(({ name }) => name === 'version')?.status;
 }
 
-test('the doctor warns of an untested libvirt, and rejects an old one', () => {
+test('dwcp doctor warns about an untested libvirt version, and rejects one that is too old', () => {
   assert.deepEqual(['9.0.0', '10.0.0', '8.10.0', '8.0.0'].map(versionStatus), [
     'ok',
     'warn',

@@ -52,7 +52,7 @@ async function installed(t: TestContext) {
   return { root, file: hookFileOf(socket), hook, newHook, questions, stop, run };
 }
 
-test('the hook passes on the question and the answer', async (t) => {
+test("the hook asks the agent whether a domain may start, and returns the agent's answer to libvirt", async (t) => {
   const { hook, questions, run } = await installed(t);
   assert.deepEqual(hook.guarded(), [UUID]);
   assert.equal(await run('prepare'), '1 dwcp: not here. Go there.');
@@ -73,7 +73,7 @@ test('without an agent the hook refuses only starts, and only of managed domains
   }
 });
 
-test('virsh migrate is refused before libvirt has a domain to clean up', async (t) => {
+test('the hook refuses virsh migrate of a managed domain at the migrate step, without asking the agent', async (t) => {
   const { questions, run } = await installed(t);
   assert.match(await run('migrate'), /^1 dwcp: .* Move it with: dwcp migrate$/);
   assert.equal(await run('migrate', withMigrationId(domain(UUID), 'm-1')), '0');
@@ -81,7 +81,7 @@ test('virsh migrate is refused before libvirt has a domain to clean up', async (
   assert.deepEqual(questions, []);
 });
 
-test('a starting agent restores a hook that was deleted or disabled, without the log', async (t) => {
+test("a starting agent restores a hook that was deleted or disabled, before it has read the cluster's log", async (t) => {
   const { file, newHook, stop, run } = await installed(t);
   stop();
   for (const damage of [() => rmSync(file), () => chmodSync(file, 0o644)]) {
@@ -91,7 +91,7 @@ test('a starting agent restores a hook that was deleted or disabled, without the
   }
 });
 
-test('a hook that cannot be written is a problem until it can', async (t) => {
+test('a hook that cannot be written is reported as a problem until a write succeeds', async (t) => {
   const { root, hook } = await installed(t);
   const hooks = join(root, 'etc/libvirt/hooks');
   const guard = () => promised<void>((done) => hook.guard([UUID], done));
@@ -103,7 +103,7 @@ test('a hook that cannot be written is a problem until it can', async (t) => {
   assert.equal(hook.problem, null);
 });
 
-test('only shared images are read-only while libvirt would take them back', async (t) => {
+test('the hook makes only writable shared images read-only between stop and release, when libvirt resets owners', async (t) => {
   const ownMounts = ['--map-root-user', '--mount'];
   if (spawnSync('unshare', [...ownMounts, 'true']).status !== 0)
     return t.skip('needs root or user namespaces');
@@ -137,7 +137,7 @@ test('only shared images are read-only while libvirt would take them back', asyn
   assert.equal(readOnlyAfter('stopped'), `${image}\n${nvram}\n`);
 });
 
-test('a snapshot beside a disk is found by its backing file', async (t) => {
+test("an unknown overlay in a disk's directory is detected by its backing file, and refused", async (t) => {
   const directory = temporary(t);
   const [disk = '', other = ''] = ['vm.img', 'other.img'].map((name) => join(directory, name));
   for (const file of [disk, other]) writeFileSync(file, 'data');
@@ -147,7 +147,7 @@ test('a snapshot beside a disk is found by its backing file', async (t) => {
   await assert.rejects(refuseUnknownOverlays('vm', [disk]), /vm\.snap is a snapshot on top of/);
 });
 
-test('a QEMU of libvirt is refused with the command that adopts its domain', () => {
+test('adopting a QEMU that libvirt started is refused, with the command that adopts its domain instead', () => {
   const key = '{"qom-type":"secret","id":"masterKey0","file":"/var/lib/libvirt/x/master-key.aes"}';
   const args = ['qemu', '-name', 'guest=web,, 1,debug-threads=on'];
   refuseLibvirtQemu(args);

@@ -15,7 +15,7 @@ import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
 import { promised } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
-test("an agent finds its keepers of a domain, and neither another domain's nor another agent's", async (t) => {
+test('an agent finds its connection-keeper processes for a domain, and not those of another domain or agent', async (t) => {
   const ours = mkdtempSync(join(tmpdir(), 'dwcp-keeper-'));
   const theirs = mkdtempSync(join(ours, 'other-'));
   const server = createServer((accepted) => accepted.resume()).listen(join(ours, 'socket'));

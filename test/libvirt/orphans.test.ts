@@ -56,19 +56,19 @@ function afterFailedReview() {
   return { notes, review };
 }
 
-test('a clean-up that failed is tried again', () => {
+test('a failed clean-up of an orphaned incoming domain is retried', () => {
   const { notes, review } = afterFailedReview();
   assert.deepEqual(review(null), [NOTE.keeper.pid]);
   assert.equal(notes.read('db'), null);
 });
 
-test('a repeated clean-up spares a newer arrival', () => {
+test('a retried clean-up does not kill a newer incoming migration of the same domain', () => {
   const { notes, review } = afterFailedReview();
   notes.write({ ...NOTE, pid: undefined, keeper: processOf(3) });
   assert.deepEqual(review(null), []);
 });
 
-test('a repeated clean-up spares a QEMU that was started since', () => {
+test('a retried clean-up does not kill a QEMU that was started after the first attempt', () => {
   const { review } = afterFailedReview();
   assert.deepEqual(review(processOf(4)), []);
 });

@@ -9,7 +9,7 @@ import {
 } from '../../src/hypervisors/libvirt/real/overlays.ts';
 import { until } from '../util/until.ts';
 
-test("a backup's overlay prevents no start, unless it is written again", async (t) => {
+test("a known backup overlay does not block a VM's start, unless it has been modified since it was found", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const [disk, overlay] = [join(directory, 'disk'), join(directory, 'backup')];

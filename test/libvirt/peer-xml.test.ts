@@ -57,7 +57,7 @@ function image(name: string, content: Buffer): string {
   return join(images, name);
 }
 
-test('a running domain as virt-install makes it is allowed', () => {
+test('the XML of a running domain created by virt-install is accepted', () => {
   check(`<metadata><o:libosinfo xmlns:o='http://libosinfo.org/'><o:os id='http://debian.org/12'/></o:libosinfo></metadata>
     <description>web/db</description><memory unit='KiB'>1048576</memory><vcpu placement='static'>2</vcpu>
     <memoryBacking><source type='memfd'/><access mode='shared'/></memoryBacking>
@@ -83,7 +83,7 @@ test('a running domain as virt-install makes it is allowed', () => {
     <seclabel type='dynamic' model='dac' relabel='yes'><label>+64055:+64055</label></seclabel>`);
 });
 
-test("what would reach the host's programs, files or services is refused", () => {
+test("domain XML that would give access to the host's programs, files or services is refused", () => {
   for (const body of [
     `<q:commandline xmlns:q='http://libvirt.org/schemas/domain/qemu/1.0'/>`,
     `<seclabel type='static' model='dac'><label>+0:+0</label></seclabel>`,
@@ -122,7 +122,7 @@ test("what would reach the host's programs, files or services is refused", () =>
   assert.throws(() => check('<name>vm2</name>'), /describes another domain/);
 });
 
-test('the setting that a refusal names allows it', () => {
+test('refused XML is accepted once the libvirt.allow setting that the refusal names is set', () => {
   const shared = devices(`<filesystem><source dir='/srv'/></filesystem>`);
   assert.throws(() => check(shared), { hint: /"devices\/filesystem" to libvirt.allow.unchecked/ });
   check(shared, { unchecked: ['devices/filesystem'] });
@@ -131,7 +131,7 @@ test('the setting that a refusal names allows it', () => {
   check(devices(ceph), { servers: ['ceph*'] });
 });
 
-test('links and the headers of images cannot lead out of the allowed directories', () => {
+test('symlinks and qcow2 headers cannot point outside the allowed directories', () => {
   symlinkSync(SECRET, join(images, 'link'));
   assert.throws(() => check(disk(join(images, 'link'))), /by the link/);
   image('base', qcow2(''));
@@ -146,7 +146,7 @@ test('links and the headers of images cannot lead out of the allowed directories
   assert.throws(() => check(disk(image('loop', qcow2('loop')))), /endless/);
 });
 
-test('a damaged header names a plain path, or none', () => {
+test('a corrupted qcow2 header yields a plain backing file path or none, never a protocol or a NUL byte', () => {
   const damage = fc.array(fc.tuple(fc.nat(270), fc.nat(255)));
   fc.assert(
     fc.property(damage, fc.nat(1024), (changes, length) => {
@@ -165,7 +165,7 @@ const network = (source: string): string => `<disk type='network'>${source}</dis
 const commandLine = (...args: string[]): string =>
   `<qemu:commandline>${args.map((arg) => `<qemu:arg value='${arg}'/>`).join('')}</qemu:commandline>`;
 
-test('ordinary devices need no setting', () => {
+test('ordinary devices are accepted without a libvirt.allow setting', () => {
   check(`<sysinfo type='fwcfg'><entry name='opt/com.coreos/config' file='${images}/a'/></sysinfo>`);
   check(
     devices(`<emulator>/usr/bin/kvm-spice</emulator><graphics type='vnc' websocket='-1'/>
@@ -175,7 +175,7 @@ test('ordinary devices need no setting', () => {
   );
 });
 
-test('a risky device needs its own setting, and no other', () => {
+test('each risky device is refused by default, and accepted with the one libvirt.allow setting that covers it', () => {
   const iscsi = `<source protocol='iscsi' name='eui.02004567a425678d/1'><host name='san'/><initiator><iqn name='iqn.2020-01.a:b'/></initiator></source>`;
   const cases: readonly [string, LibvirtAllowed][] = [
     [network(iscsi), { servers: ['san'] }],
@@ -212,7 +212,7 @@ test("QEMU's command line may only pass allowed files to the firmware", () => {
     assert.throws(() => check(commandLine(...args)), { hint: /unchecked/ });
 });
 
-test("a volume is judged by this host's pool, whatever path the other host adds", () => {
+test("a volume's path is checked against this host's pool definition, not the path that the peer supplies", () => {
   const pools = `${outside}/etc/libvirt/storage`;
   mkdirSync(pools, { recursive: true });
   for (const [name, path] of Object.entries({ images, outside }))

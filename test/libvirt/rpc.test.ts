@@ -41,7 +41,7 @@ async function answersTo(pieces: readonly Buffer[]): Promise<unknown[]> {
   return answers;
 }
 
-test('replies find their calls, wherever the stream is divided', async () => {
+test('libvirt RPC replies are matched to their calls, wherever the byte stream is split', async () => {
   for (let at = 0; at <= REPLIES.length; at += 1) {
     const pieces = [
       REPLIES.subarray(0, at),
@@ -62,7 +62,7 @@ test('whatever libvirtd sends, each call is answered exactly once', async () => 
   await fc.assert(check, { numRuns: 2000 });
 });
 
-test('a host without libvirt says so', async () => {
+test('connecting on a host without libvirt fails with "not installed or not running"', async () => {
   const outcome = await new Promise<Outcome<unknown>>((done) =>
     libvirtDaemon('/nonexistent/libvirt-sock').connect(done),
   );

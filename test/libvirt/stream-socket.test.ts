@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:f
 import { test } from 'node:test';
 import { missingRule, newStreamSocket } from '../../src/hypervisors/libvirt/real/stream-socket.ts';
 
-test("a stream's socket has a name that libvirt's AppArmor profile grants, and a URI that leads to it", (t) => {
+test("the socket for a migration stream has a path that libvirt's AppArmor profile allows, and a matching URI", (t) => {
   // As long as /run/libvirt.
   const run = mkdtempSync('/tmp/d');
   t.after(() => rmSync(run, { recursive: true }));
@@ -17,7 +17,7 @@ test("a stream's socket has a name that libvirt's AppArmor profile grants, and a
   assert.equal(missingRule('/run/libvirt', 'n'.repeat(64)), '/run/libvirt/qemu/dwcp/*/stream rw,');
 });
 
-test("a link in the place of the sockets' directory is not followed", (t) => {
+test('a symlink in place of the socket directory is not followed', (t) => {
   const run = mkdtempSync('/tmp/d');
   t.after(() => rmSync(run, { recursive: true }));
   mkdirSync(`${run}/qemu/other/valuable`, { recursive: true });

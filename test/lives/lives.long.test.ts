@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { lives } from './lives.ts';
 
-test('whatever happens to VMs, each runs in one place, is what it should be, and loses no write', async (t) => {
+test('after random hot-plugs, snapshots, migrations and restarts, each VM runs on one host, intact, with no write lost', async (t) => {
   const reports = await lives({
     seeds: [1, 2, 3, 4],
     seconds: null,

@@ -34,7 +34,7 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
   const isUsable = aesGcmLibraries().some((library) => library.name === name);
   const skip = !isUsable && `${name} is not usable on this machine`;
 
-  test(`${name} gives the published tags of AES-GCM`, { skip }, () => {
+  test(`${name} matches the published AES-GCM test vectors`, { skip }, () => {
     for (const { key, tag } of VECTORS) {
       const parts = [hex(TEXT)];
       assert.deepEqual(
@@ -70,7 +70,9 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
     fc.assert(property);
   });
 
-  test(`${name} refuses a frame with any byte changed, and opens the next`, { skip }, () => {
+  test(`${name} rejects a frame with any byte changed, and still decrypts the next valid one`, {
+    skip,
+  }, () => {
     const key = randomBytes(16);
     const [nonce, header, body] = [randomBytes(12), randomBytes(21), randomBytes(300)];
     const tag = new AesGcm(name, key, true).seal(nonce, header, [body], [body]);
@@ -87,7 +89,7 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
   });
 }
 
-test('DWCP_AES_GCM=openssl leaves only OpenSSL', () => {
+test('DWCP_AES_GCM=openssl makes OpenSSL the only available implementation', () => {
   const native = JSON.stringify(new URL('../../src/native.js', import.meta.url).href);
   const program = `console.log((await import(${native})).aesGcmLibraries().map((it) => it.name).join())`;
   const names = execFileSync(process.execPath, ['--input-type=module', '--eval', program], {

@@ -55,7 +55,7 @@ function chooserAt(wireBytesPerSec: number, workers: number): CodecChooser {
   return chooser;
 }
 
-test('contents that compress ill drive nobody down the ladder: every codec would meet them', () => {
+test('poorly compressible data does not make the chooser switch to a weaker codec', () => {
   const chooser = chooserAt(12.5e6, 2);
   for (let i = 0; i < 60; i += 1) {
     const choice = chooser.best();
@@ -64,7 +64,7 @@ test('contents that compress ill drive nobody down the ladder: every codec would
   }
 });
 
-test('whatever comes first, a move takes about the bytes of the best codec', () => {
+test('in any order of the data, adaptive compression sends at most 4 % more than the best fixed codec', () => {
   // Compressibility varies as in a guest's memory: some parts shrink to nothing, and some not at
   // all.
   const parts = Array.from({ length: 300 }, (_, i) => (i % 5 === 0 ? 0 : 0.3 + (i % 13) / 10));
@@ -89,7 +89,7 @@ test('whatever comes first, a move takes about the bytes of the best codec', () 
   );
 });
 
-test('encoding plans with as much of the processors as it gets, whatever the codec costs', () => {
+test('the chooser picks a cheaper codec when encoding gets less CPU time, and a stronger one when it gets more', () => {
   const chooser = chooserAt(12.5e6, 2);
   assert.equal(chooser.best().level, 9);
   const encode = (chunks: number, share: number): void => {
@@ -106,7 +106,7 @@ test('encoding plans with as much of the processors as it gets, whatever the cod
   assert.equal(chooser.best().level, 9);
 });
 
-test('the codec gets cheaper while the link waits, and stronger while it is full', () => {
+test('the codec gets cheaper while the link waits for data, and stronger while the link is saturated', () => {
   const after = (chooser: CodecChooser, chunks: number, isLinkFull: boolean): string => {
     for (let i = 1; i < chunks; i += 1) chooser.next(isLinkFull);
     const { codec, level } = chooser.next(isLinkFull);
@@ -123,14 +123,14 @@ test('the codec gets cheaper while the link waits, and stronger while it is full
   assert.equal(after(fast, 1000, true), 'zstd:2');
 });
 
-test('a thorough codec is used only while the wire has enough to carry meanwhile', () => {
+test('a slow, strong codec is used only while enough data is queued to keep the link busy', () => {
   const levelsAt = (wireBytesPerSec: number): number[] =>
     [0, 300e3, 4e6].map((bytes) => chooserAt(wireBytesPerSec, 2).next(undefined, bytes).level);
   assert.deepEqual(levelsAt(25e6), [1, 3, 6]);
   assert.deepEqual(levelsAt(1e6), [12, 12, 12], 'on a slow wire, every byte counts for more');
 });
 
-test('a full queue asks for no stronger codec while the wire is far below its known rate', () => {
+test('a full send queue does not select a stronger codec while the link runs far below its known rate', () => {
   const levelAt = (bytesPerSec: number): number => {
     const chooser = new CodecChooser(2);
     chooser.setPolicy('adaptive', 'none', 0, 30e6);
@@ -141,7 +141,7 @@ test('a full queue asks for no stronger codec while the wire is far below its kn
   assert.deepEqual([29e6, 15e6].map(levelAt), [12, 1]);
 });
 
-test("the first chunk's codec fits the rate that the policy names, until a slower one is measured", () => {
+test("the first chunk's codec is chosen for the policy's link rate, until a slower rate is measured", () => {
   const chooser = new CodecChooser(2);
   const firstAt = (wireBytesPerSec: number): string => {
     chooser.setPolicy('adaptive', 'none', 0, wireBytesPerSec);
@@ -155,7 +155,7 @@ test("the first chunk's codec fits the rate that the policy names, until a slowe
   assert.equal(chooser.best().level, 9);
 });
 
-test('a busy host still compresses for a wire that is known to be slow, until that is fast', () => {
+test('a CPU-starved host still compresses for a link known to be slow, and stops once the link proves fast', () => {
   const chooser = new CodecChooser(2);
   chooser.setPolicy('adaptive', 'none', 0, 118e6);
   const lz4 = run({ codec: 'lz4', level: 1 });
@@ -165,7 +165,7 @@ test('a busy host still compresses for a wire that is known to be slow, until th
   assert.equal(chooser.best().codec, 'none');
 });
 
-test('a machine that stands still for two seconds changes little', () => {
+test('a two-second stall of the host does not drop the codec below zstd level 3', () => {
   for (const before of [0, 3, 40]) {
     for (const [stolenUs, waitUs] of [
       [0, 2e6],
@@ -189,7 +189,7 @@ test('a machine that stands still for two seconds changes little', () => {
   }
 });
 
-test('the slower the wire, the harder the codec; a fast wire gets none', () => {
+test('slower links get stronger codecs, and a very fast link gets no compression', () => {
   const chosen = [5e9, 300e6, 150e6, 60e6, 25e6, 1e6].map((rate) => {
     const { codec, level } = chooserAt(rate, 2).best();
     return `${codec}:${level}`;
@@ -197,7 +197,7 @@ test('the slower the wire, the harder the codec; a fast wire gets none', () => {
   assert.deepEqual(chosen, ['none:0', 'lz4:1', 'zstd:1', 'zstd:3', 'zstd:6', 'zstd:12']);
 });
 
-test('the choice leaves neither wire nor workers idle for another that would carry more', () => {
+test('the chosen codec gives within 3 % of the best throughput for each link rate and number of workers', () => {
   for (const wire of [2e6, 12.5e6, 25e6, 125e6, 400e6, 1e9, 4e9]) {
     for (const workers of [1, 2, 4]) {
       const { codec, level } = chooserAt(wire, workers).best();
@@ -210,7 +210,7 @@ test('the choice leaves neither wire nor workers idle for another that would car
   }
 });
 
-test('data that does not compress goes uncompressed, whatever the wire, until it compresses again', () => {
+test('incompressible data is sent uncompressed even on a slow link, until compressible data returns', () => {
   const chooser = new CodecChooser(2);
   chooser.setPolicy('adaptive', 'none', 0);
   chooser.acknowledged(12.5e6, 1e6, false);
@@ -226,7 +226,7 @@ test('data that does not compress goes uncompressed, whatever the wire, until it
   assert.equal(chooser.best().codec, 'zstd');
 });
 
-test('a starved wire is asked for more, step by step, and a busy one is believed', () => {
+test('an underused link makes the chooser try cheaper codecs, and a saturated link resets its rate estimate', () => {
   const chooser = chooserAt(12.5e6, 2);
   assert.equal(chooser.best().level, 9);
   for (let i = 0; i < 300; i += 1) chooser.acknowledged(10e6, 1e6, true);
@@ -241,7 +241,7 @@ test('a starved wire is asked for more, step by step, and a busy one is believed
   assert.equal(chooser.best().level, 9);
 });
 
-test('now and then a neighbour of the best is tried on the same bytes, but not where the codec is fixed', () => {
+test('adaptive mode occasionally tries a neighbouring compression level on the same data, and fixed mode never does', () => {
   const chooser = chooserAt(25e6, 2);
   const turns = Array.from({ length: 100 }, () => chooser.next());
   assert.ok(turns.every(({ level }) => level === 6));
@@ -253,7 +253,7 @@ test('now and then a neighbour of the best is tried on the same bytes, but not w
   }
 });
 
-test('the words that differ are the same by every kernel', () => {
+test('the SIMD and scalar kernels find the same differing words between two pages', () => {
   for (let i = 0; i < 200; i += 1) {
     const page = randomBytes(PAGE_BYTES);
     const other = Buffer.from(page);
@@ -272,7 +272,7 @@ test('the words that differ are the same by every kernel', () => {
   }
 });
 
-test('a delta gives the page back, or there is none; what is no delta changes nothing', () => {
+test('applying a delta reconstructs the page, and a malformed delta is rejected without changing the page', () => {
   let deltas = 0;
   for (let edits = 0; edits < 400; edits += 1) {
     const base = randomBytes(PAGE_BYTES);
@@ -292,7 +292,7 @@ test('a delta gives the page back, or there is none; what is no delta changes no
   assert.ok(!pageDeltas.applyDelta(Buffer.alloc(PAGE_BYTES), Buffer.alloc(2048, 0xff)));
 });
 
-test('a sample of pages comes back as it was, smaller where it can be', () => {
+test('encoding a sample accounts for every page and shrinks the compressible ones, under every policy', () => {
   const text = Buffer.from('no page is like another, but words are '.repeat(27_000)).subarray(
     0,
     MIB,

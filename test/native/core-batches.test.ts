@@ -13,7 +13,7 @@ function sent(isZeroCopy = false): PageBatches {
   return batches;
 }
 
-test('a batch lands only after its refused pages went again, as copies', () => {
+test('a batch completes only after the pages that the receiver refused were sent again as copies', () => {
   const batches = sent();
   batches.released(2, 2);
   batches.told(1);
@@ -25,13 +25,13 @@ test('a batch lands only after its refused pages went again, as copies', () => {
   assert.deepEqual([batches.takeWrittenChunks(1), batches.takeWrittenChunks(2)], [0, 1]);
 });
 
-test('a peer that refuses a page outside the region, or more than was named, is refused', () => {
+test("a peer's list of refused pages is rejected if it has a page outside the region, or more pages than were sent", () => {
   assert.equal(sent().refused(1, [8]), null);
   assert.equal(sent().refused(1, [1, 2, 3]), null);
   assert.deepEqual(sent().refused(2 ** 40, [1]), []);
 });
 
-test('a later batch waits for the card, and no card writes beside an earlier batch', () => {
+test('a later batch waits for a zero-copy write, and no zero-copy write starts while an earlier batch is in flight', () => {
   const batches = sent(true);
   batches.add([2], 1);
   assert.ok(!batches.hasWork());
@@ -43,7 +43,7 @@ test('a later batch waits for the card, and no card writes beside an earlier bat
   assert.ok(batches.mayWriteZeroCopy());
 });
 
-test('a batch starts beside an unfinished one only if it lies beyond its pages', () => {
+test("a batch starts while another is unfinished only if all its pages come after the other's", () => {
   const batches = new PageBatches(2 ** 20);
   for (const pages of [[1, 70_000], [], [70_001], [70_001]]) batches.add(pages, 0);
   assert.deepEqual([batches.take(4), batches.take(4)], [[1, 70_000], [70_001]]);
@@ -54,14 +54,14 @@ test('a batch starts beside an unfinished one only if it lies beyond its pages',
   assert.deepEqual([batches.takeWrittenChunks(2), batches.take(4)], [3, [70_001]]);
 });
 
-test('a batch that starts beside another is not written by the card', () => {
+test('a batch that starts while another is unfinished is not sent zero-copy', () => {
   const batches = new PageBatches(8);
   for (const page of [1, 2]) batches.add([page], 0);
   batches.take(1);
   assert.deepEqual([batches.hasWork(), batches.mayWriteZeroCopy()], [true, false]);
 });
 
-test('refusals are repeated, and an answer that crosses the repetition counts', () => {
+test('refused pages are reported again until acknowledged, and an acknowledgement that crosses a repeat counts', () => {
   const log = new RefusalLog();
   log.add(5);
   for (let turn = 0; turn < 2; turn += 1) {

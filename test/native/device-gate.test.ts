@@ -53,7 +53,7 @@ async function gated(t: TestContext) {
   return { gate, qemu, onward, events, arrived: () => Buffer.concat(pieces) };
 }
 
-test('the gate removes the traces of x-ignore-shared, and holds the devices back until it opens', async (t) => {
+test('the gate removes the traces of x-ignore-shared from the stream, and holds back the device state until opened', async (t) => {
   const { gate, qemu, onward, events, arrived } = await gated(t);
   const plain = whileRunning(false);
   qemu.write(Buffer.concat([whileRunning(true), WHILE_PAUSED]));

@@ -66,7 +66,7 @@ test('files are digested as if every page were read, and their holes stay holes'
   for (const region of [...regions, ...files]) region.close();
 });
 
-test('a changed page is found in the data, beside a hole and inside one', async () => {
+test('a digest scan finds a changed page within data, next to a hole and inside a hole', async () => {
   const region = sparse(PAGES, DATA);
   const scan = (): Promise<Digests> => scanDigests({ region }, 0, PAGES, DIGEST_KEY);
   for (const page of [2048, 2049, 2050, 69, 5000, PAGES - 2]) {
@@ -77,7 +77,7 @@ test('a changed page is found in the data, beside a hole and inside one', async 
   region.close();
 });
 
-test('a piece without data is one run, and the region may be closed during its scan', async () => {
+test('a range without data is digested as a single run, even if the region is closed during the scan', async () => {
   const region = sparse(DIGEST_PIECE_PAGES, []);
   const scan = scanDigests({ region }, 0, DIGEST_PIECE_PAGES, DIGEST_KEY);
   region.close();

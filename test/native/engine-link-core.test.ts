@@ -67,7 +67,7 @@ const step = fc.record({
   pick: fc.nat(1000),
 });
 
-test('any order of chunks, acks, duplicates and dead streams ends with everything landed once', () => {
+test('every chunk is written exactly once under any order of chunks, acks, duplicates and stream failures', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
       const sender = new LinkSendCore(WINDOW_BYTES);
@@ -173,11 +173,11 @@ function credited(): LinkSendCore {
   return sender;
 }
 
-test('an acknowledgement of what was never staged is refused', () => {
+test('an acknowledgement of a chunk that was never sent is rejected', () => {
   assert.equal(credited().acked(1, 0, []), null);
 });
 
-test('a chunk that is still being built is nobody to acknowledge, in order or beyond', () => {
+test('a cumulative or selective acknowledgement of a chunk that is still being built is rejected', () => {
   const sender = credited();
   assert.equal(sender.reserve(200, 0), 1);
   assert.equal(sender.acked(1, CREDIT, []), null);
@@ -187,7 +187,7 @@ test('a chunk that is still being built is nobody to acknowledge, in order or be
   assert.deepEqual(sender.acked(1, CREDIT, []), [1]);
 });
 
-test('an acknowledgement that a slow stream held back says nothing of the chunk that has its slot now', () => {
+test('a delayed acknowledgement does not release the newer chunk that reuses its slot', () => {
   const SLOTS = 1024;
   const sender = credited();
   for (let seq = 1; seq <= SLOTS + 1; seq += 1) {
@@ -198,7 +198,7 @@ test('an acknowledgement that a slow stream held back says nothing of the chunk 
   assert.deepEqual(sender.acked(0, CREDIT, [2]), []);
 });
 
-test('what a card writes goes another way only once its end over there is gone, or is acknowledged', () => {
+test("a zero-copy chunk is resent on another stream only after the failed stream's remote end is gone, and if unacknowledged", () => {
   const sender = credited();
   for (const seq of [1, 2]) assert.equal(pullFrom(sender, 0, true)?.seq, seq);
   assert.equal(sender.streamDown(0), 0);
@@ -210,7 +210,7 @@ test('what a card writes goes another way only once its end over there is gone, 
   assert.equal(sender.streamDown(1), 2, 'nothing holds a copy back');
 });
 
-test('what a built chunk did not need is room again', () => {
+test('window space that a chunk reserved but did not use is freed once the chunk is built', () => {
   const sender = credited();
   sender.reserve(400, 0);
   assert.ok(!sender.mayStage(400));
@@ -218,7 +218,7 @@ test('what a built chunk did not need is room again', () => {
   assert.ok(sender.mayStage(400));
 });
 
-test('a limit holds new chunks back, but never the one after the cumulative', () => {
+test('a limit on outstanding bytes holds back new chunks, but always allows the first unacknowledged one', () => {
   const sender = credited();
   sender.limitOutstanding(CHUNK_BYTES / 2);
   assert.equal(pullFrom(sender, 0)?.seq, 1);
@@ -227,18 +227,18 @@ test('a limit holds new chunks back, but never the one after the cumulative', ()
   assert.equal(pullFrom(sender, 0)?.seq, 2);
 });
 
-test('a chunk too far ahead, or without a sequence, is refused', () => {
+test('a chunk whose sequence number is zero or too far ahead is rejected', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
   for (const seq of [5000, 0]) assert.equal(receiver.offered(seq, 1), 'impossible');
 });
 
-test('a chunk that was overtaken never lands over newer content', () => {
+test('a chunk that arrives late does not overwrite pages written by a newer chunk', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
   assert.deepEqual(land(receiver, 2, [3, 4]), [3, 4]);
   assert.deepEqual(land(receiver, 1, [2, 3]), [2], 'page 3 has newer content');
 });
 
-test('a block of zeros and a single page keep their order, whichever arrives first', () => {
+test('between a block of zeros and a single page in it, the newer one wins, whichever arrives first', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, 1024);
   for (const seq of [1, 2, 3]) assert.equal(receiver.offered(seq, 1), 'new');
   assert.equal(receiver.admitPage(511, 3), true);
@@ -248,7 +248,7 @@ test('a block of zeros and a single page keep their order, whichever arrives fir
   assert.deepEqual([receiver.admitPage(600, 1), receiver.admitPage(600, 3)], [false, true]);
 });
 
-test('a caller that breaks a contract fails an assertion', () => {
+test('calling the send or receive core in violation of a precondition fails an assertion', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
   assert.throws(() => receiver.admitPage(0, 1), /only a claimed chunk writes/);
   assert.throws(() => land(receiver, 1, [PAGES]), /a page lies in its region/);

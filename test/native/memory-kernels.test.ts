@@ -13,7 +13,7 @@ import {
 
 const PAGE_BYTES = 4096;
 
-test('CRC32C gives the known answers, in both forms', () => {
+test('CRC32C matches the known test vectors, in the hardware and scalar implementations', () => {
   const table = [
     [Buffer.from('123456789'), 0xe3069283],
     [Buffer.alloc(32), 0x8a9136aa],
@@ -27,7 +27,7 @@ test('CRC32C gives the known answers, in both forms', () => {
   }
 });
 
-test('every kernel equals its scalar implementation', () => {
+test('every accelerated page kernel gives the same result as its scalar implementation', () => {
   for (let i = 0; i < 200; i += 1) {
     const page = randomBytes(PAGE_BYTES);
     assert.equal(pageKernels.digestPage(page, false), pageKernels.digestPage(page, true));
@@ -58,7 +58,7 @@ test('appending the CRC of a page equals the CRC over all the bytes', () => {
   assert.equal(crc, pageKernels.crc32c(0, Buffer.concat([head, ...pages]), true));
 });
 
-test('one set bit anywhere makes a page not zero', () => {
+test('a page with one bit set in any byte is not detected as a zero page', () => {
   const page = Buffer.alloc(PAGE_BYTES);
   for (const scalar of [false, true]) assert.equal(pageKernels.isZeroPage(page, scalar), true);
   for (let at = 0; at < PAGE_BYTES; at += 1) {
@@ -68,7 +68,7 @@ test('one set bit anywhere makes a page not zero', () => {
   }
 });
 
-test('a page set counts what was added once', () => {
+test('a page set counts a page that is added twice only once, and rejects a page out of range', () => {
   const set = createPageSet(1000);
   for (const page of [0, 63, 64, 999, 64]) set.add(page);
   assert.equal(set.size(), 4);
@@ -81,7 +81,7 @@ test('a page set counts what was added once', () => {
   assert.throws(() => set.add(1000), RangeError);
 });
 
-test('page sets agree with plain sets, across their blocks and in any order', () => {
+test('page sets behave like a plain Set under random unions and differences across block boundaries', () => {
   const BLOCK_PAGES = 2 ** 14;
   const page = fc
     .tuple(fc.constantFrom(1, 2, 3, 70, 4000), fc.integer({ min: -65, max: 65 }))
@@ -105,7 +105,7 @@ test('page sets agree with plain sets, across their blocks and in any order', ()
   );
 });
 
-test('page sets of a disk of 8 TiB take memory for their pages only', () => {
+test('nearly empty page sets for an 8 TiB disk use little memory', () => {
   const before = process.memoryUsage.rss();
   const sets = Array.from({ length: 8 }, (_, index) => {
     const set = createPageSet(2 ** 31);

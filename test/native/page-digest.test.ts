@@ -53,7 +53,7 @@ test('a keyed digest is two NH sums folded into 64 bits, with and without SIMD',
   );
 });
 
-test('a change that keeps the CRC changes the digest', () => {
+test('a page change that preserves the CRC still changes the keyed digest', () => {
   fc.assert(
     fc.property(pages, keys, hiddenChanges, (page, key, change) => {
       const [before, after] = [page, changed(page, change)];
@@ -66,12 +66,12 @@ test('a change that keeps the CRC changes the digest', () => {
   );
 });
 
-test('a key of another length is refused', () => {
+test('a digest key of the wrong length is refused', () => {
   const digest = () => pageKernels.digestPage(Buffer.alloc(PAGE_BYTES), false, Buffer.alloc(15));
   assert.throws(digest, RangeError);
 });
 
-test('the tracker that hashes every page finds a change that keeps the CRC', async (t) => {
+test('the rehash tracker finds a page change that preserves the CRC', async (t) => {
   const region = createRegion({ name: 'tracked', sizeBytes: PAGES * PAGE_BYTES });
   t.after(() => region.close());
   fillRegion(region, 1, 4);
@@ -88,7 +88,7 @@ test('the tracker that hashes every page finds a change that keeps the CRC', asy
   );
 });
 
-test('the digests of a disk image show a change that keeps the CRC', async (t) => {
+test('the digests of a disk image reveal a change that preserves the CRC', async (t) => {
   const file = createRegion({ name: 'image', sizeBytes: PAGES * PAGE_BYTES });
   t.after(() => file.close());
   fillRegion(file, 2, 4);

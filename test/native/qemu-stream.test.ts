@@ -34,11 +34,11 @@ function roundTrip(bytes: Uint8Array, pieces: readonly number[] = PIECES): QemuS
   return first;
 }
 
-test('captured streams of QEMU are written again byte for byte, however they arrive', () => {
+test('captured QEMU migration streams are parsed and re-serialized byte for byte, however the input is split', () => {
   for (const name of readdirSync(FOLDER)) roundTrip(kept(name));
 });
 
-test('all of RAM is read, and only the devices behind it are opaque', () => {
+test('the parser reads all RAM records, and leaves only the device state after them unparsed', () => {
   const account = roundTrip(kept('q35-return-path.0.gz'));
   assert.equal(account.ramEnded, true);
   assert.equal(account.opaqueReason, 'device state, which is not parsed');
@@ -48,13 +48,13 @@ test('all of RAM is read, and only the devices behind it are opaque', () => {
   assert.ok(account.pages >= 48, 'the pattern in the guest is 48 pages that are not zero');
 });
 
-test('several blocks of RAM are told apart by name', () => {
+test('the parser distinguishes several RAM blocks by name', () => {
   const { blocks } = roundTrip(kept('q35-blocks.0.gz'));
   assert.equal(blocks['d0'], 16 * 2 ** 20);
   assert.equal(blocks['0000:00:01.0/vga.vram'], 2 ** 20);
 });
 
-test('channels of multifd are read to their last packet', () => {
+test('multifd channels are parsed up to their last packet', () => {
   const accounts = [1, 2].map((channel) => roundTrip(kept(`q35-multifd-zlib.${channel}.gz`)));
   assert.deepEqual(
     accounts.map(({ opaqueBytes }) => opaqueBytes),
@@ -63,7 +63,7 @@ test('channels of multifd are read to their last packet', () => {
   assert.ok(accounts.some(({ pages, zeroPages }) => pages + zeroPages > 128));
 });
 
-test('a section before RAM that cannot be measured makes the whole connection opaque', () => {
+test('a section of unknown length before the RAM leaves the whole stream unparsed', () => {
   const account = roundTrip(kept('q35-virtio-mem.0.gz'));
   assert.equal(
     account.opaqueReason,
@@ -72,12 +72,12 @@ test('a section before RAM that cannot be measured makes the whole connection op
   assert.equal(account.pages + account.zeroPages, 0);
 });
 
-test('a stream cut anywhere in its first records comes out as it went in', () => {
+test('a stream truncated anywhere in its first records is re-serialized unchanged', () => {
   const bytes = kept('q35-blocks.0.gz');
   for (let length = 0; length < 1500; length += 1) roundTrip(bytes.subarray(0, length), [5]);
 });
 
-test('a flipped byte never changes what is written again, and often ends the reading', () => {
+test('a stream with a corrupted byte is re-serialized unchanged, and parsing often stops early', () => {
   const bytes = kept('q35-blocks.0.gz');
   let isUnread = 0;
   for (let at = 0; at < 1200; at += 1) {
@@ -88,7 +88,7 @@ test('a flipped byte never changes what is written again, and often ends the rea
   assert.ok(isUnread > 300, `${isUnread} of 1200`);
 });
 
-test('a fresh QEMU with each set of devices and capabilities is read as expected', async () => {
+test('streams captured from the installed QEMU parse as expected for each set of devices and capabilities', async () => {
   const load = async (name: string): Promise<unknown> =>
     await import(pathToFileURL(`scripts/${name}`).href);
   const { CAPTURES, capture } = (await load('qemu-capture.mjs')) as Scripts;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { createCipheriv, createDecipheriv, createHmac, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { FrameOpener, FrameEncryptor, type SealedFrame } from '../../src/native.ts';
+import { FrameEncryptor, FrameOpener, type SealedFrame } from '../../src/native.ts';
 
 const SECRET: Buffer = Buffer.alloc(32, 5);
 const WINDOW = 65_536;
@@ -40,7 +40,7 @@ function opened(opener: FrameOpener, header: Uint8Array, sealed: SealedFrame): B
   return plain === null ? null : Buffer.from(plain);
 }
 
-test("what is sealed opens with Node's own AES-GCM, and the other way round, for both key sizes", () => {
+test("encrypted frames interoperate with Node's AES-GCM in both directions, for both key sizes", () => {
   for (const keyBytes of [16, 32] as const) {
     const algorithm = keyBytes === 16 ? 'aes-128-gcm' : 'aes-256-gcm';
     const sealer = new FrameEncryptor(SECRET, keyBytes, 1000);
@@ -68,7 +68,7 @@ test("what is sealed opens with Node's own AES-GCM, and the other way round, for
   }
 });
 
-test('no key ever sees a nonce twice, whatever is sealed and however soon keys wear out', () => {
+test('no nonce is used twice with a key, and no key exceeds its limits, for any frames and rotation limits', () => {
   const step = fc.record({ small: fc.boolean(), bytes: fc.nat(300) });
   const limits = fc.record({
     bytes: fc.integer({ min: 1, max: 2000 }),
@@ -82,7 +82,9 @@ test('no key ever sees a nonce twice, whatever is sealed and however soon keys w
       const bytesPerKey = new Map<number, number>();
       for (const { small, bytes } of steps) {
         const [header, body] = [Buffer.alloc(48), Buffer.alloc(bytes)];
-        const sealed = small ? sealer.encryptSmall(header, body) : sealer.encryptChunk(header, body);
+        const sealed = small
+          ? sealer.encryptSmall(header, body)
+          : sealer.encryptChunk(header, body);
         const { generation, lane } = nonceOf(sealed.nonce);
         const name = Buffer.from(sealed.nonce).toString('hex');
         assert.ok(!seen.has(name), `${name} was drawn twice`);
@@ -99,7 +101,7 @@ test('no key ever sees a nonce twice, whatever is sealed and however soon keys w
   );
 });
 
-test('a bit that flips anywhere in header, nonce, body or tag is found, and nothing is opened', () => {
+test('a frame with any bit flipped in its header, nonce, body or tag fails to decrypt', () => {
   const sealer = new FrameEncryptor(SECRET, 16);
   const opener = new FrameOpener(SECRET, 16);
   const [header, body] = [randomBytes(48), randomBytes(40)];
@@ -119,14 +121,14 @@ test('a bit that flips anywhere in header, nonce, body or tag is found, and noth
   assert.ok(opens(), 'it does not even open unharmed');
 });
 
-test('keys of the other direction, of another session or of another size open nothing', () => {
+test('a frame does not decrypt with a key from a different secret or of a different size', () => {
   const header = randomBytes(48);
   const sealed = new FrameEncryptor(SECRET, 16).encryptChunk(header, randomBytes(100));
   assert.equal(opened(new FrameOpener(Buffer.alloc(32, 6), 16), header, sealed), null);
   assert.equal(opened(new FrameOpener(SECRET, 32), header, sealed), null);
 });
 
-test('the replay window agrees with one that remembers everything, and forgets nothing it still covers', () => {
+test('the replay window accepts exactly the unseen counters that are within its range', () => {
   const near = fc.integer({ min: 1, max: 300 });
   const far = fc.integer({ min: 1, max: 4 * WINDOW });
   fc.assert(
@@ -145,7 +147,7 @@ test('the replay window agrees with one that remembers everything, and forgets n
   );
 });
 
-test('lanes and keys have windows of their own', () => {
+test('each nonce lane and each key generation has its own replay window', () => {
   const opener = new FrameOpener(SECRET, 16);
   const at = (lane: number, generation: number): Buffer => nonce({ lane, generation, counter: 9 });
   for (const [lane, generation] of [
@@ -158,7 +160,7 @@ test('lanes and keys have windows of their own', () => {
   }
 });
 
-test('only an authentic frame moves the keys on, one at a time, and the key before stays for what is late', () => {
+test('only an authentic frame advances the key, by one generation, and the previous key still decrypts late frames', () => {
   const sealer = new FrameEncryptor(SECRET, 16, 1000);
   const header = randomBytes(48);
   const sealed = Array.from({ length: 5 }, () => sealer.encryptChunk(header, randomBytes(900)));
@@ -184,7 +186,7 @@ test('only an authentic frame moves the keys on, one at a time, and the key befo
   assert.ok(opened(opener, header, fourth));
 });
 
-test('what was sealed can be taken back and encrypted again once its number is old or its key was replaced', () => {
+test('a sender can decrypt its own chunk, which becomes stale once its counter is old or its key is rotated', () => {
   const sealer = new FrameEncryptor(SECRET, 16, 200_000_000);
   const [header, body] = [randomBytes(48), randomBytes(5000)];
   const sealed = sealer.encryptChunk(header, body);
@@ -205,7 +207,7 @@ test('what was sealed can be taken back and encrypted again once its number is o
   assert.deepEqual(worn.unseal(header, old.nonce, old.body, old.tag), body);
 });
 
-test('a flood of small frames does not make a chunk look old', () => {
+test("many small frames do not make a chunk's nonce stale", () => {
   const sealer = new FrameEncryptor(SECRET, 16);
   const chunk = sealer.encryptChunk(SECRET, SECRET);
   for (let frames = 0; frames < WINDOW; frames += 1) sealer.encryptSmall(SECRET, Buffer.alloc(0));

@@ -13,7 +13,7 @@ function compile(...args: readonly string[]): void {
   execFileSync('g++', [...FLAGS, ...args], { cwd: checkout, stdio: 'inherit' });
 }
 
-test('without the headers of rdma-core all of RDMA compiles, and says what to install', () => {
+test('without the rdma-core headers the RDMA code still compiles, and its error names the packages to install', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-without-verbs-'));
   try {
     const program = join(folder, 'bench');

@@ -123,7 +123,7 @@ class Site {
   }
 }
 
-test("a VM's address follows it over three real hosts", async (context) => {
+test("the addresses example moves the route to a VM's address along with the VM, on three real hosts", async (context) => {
   const hosts = await startHosts();
   context.after(hosts.stop);
   const site = new Site(hosts);
@@ -181,7 +181,7 @@ function run(...args: readonly string[]): string {
   return ran.stdout;
 }
 
-test('its property holds', (context) => {
+test('the property test of the addresses example passes', (context) => {
   const preload = `import fc from 'fast-check'; fc.configureGlobal({ seed: 1, numRuns: 10 });`;
   writeFileSync(join(project, 'seed.js'), preload);
   const output = run('--import', './seed.js', 'property.js');
@@ -189,7 +189,7 @@ test('its property holds', (context) => {
   context.diagnostic(output);
 });
 
-test('each of its seeds is the same run twice', (context) => {
+test('the simulation of the addresses example is deterministic for each seed', (context) => {
   context.diagnostic(
     run(command, 'sim', 'run', 'scenario.js', '--seeds', '1..2', '--check-determinism'),
   );

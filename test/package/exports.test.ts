@@ -14,7 +14,7 @@ test('every type in a public signature is exported by its entry point', () => {
   assert.deepEqual(missingExports(readSurface()), []);
 });
 
-test('the check finds a removed export: a base, a nested field, an argument or a result', () => {
+test('the export check detects a missing export of a base type, a field type, an argument type or a result type', () => {
   const removed = /\b(?:HostFigures|Interval|SpawnOptions|RaftStatus), /g;
   const missing = missingExports(readSurface((_, text) => text.replace(removed, '')));
   assert.deepEqual([...missing].sort(), [

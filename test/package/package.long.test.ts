@@ -29,7 +29,7 @@ function entryPoints(): readonly string[] {
   return paths.map((path) => `dwcp${path.slice(1)}`);
 }
 
-test('the package has the addon, all that it is built from, and no test', () => {
+test('the package contains the native binaries and all their sources, and no tests', () => {
   const packed = filesBelow(installed);
   const sources = filesBelow(join(checkout, 'native'))
     .filter((path) => !/^(?:build|node_modules)\//.test(path))
@@ -68,7 +68,7 @@ test('the declarations of every entry point pass a strict type check', () => {
   compile('entries.ts', '--noEmit', '--exactOptionalPropertyTypes');
 });
 
-test('what is built runs on a host that has nothing but its C library', () => {
+test('the packaged native binaries link only against the C library', () => {
   for (const name of [
     'dwcp.node',
     'dwcp-account',
@@ -91,13 +91,13 @@ test('what is built runs on a host that has nothing but its C library', () => {
   }
 });
 
-test('the install script finds all that it imports, and keeps the packaged addon', () => {
+test('the install script runs without errors or output in the installed package', () => {
   const args = [join(installed, 'scripts/setup.mjs'), '--installed'];
   const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
   assert.deepEqual({ status, stderr }, { status: 0, stderr: '' });
 });
 
-test('an example runs by the name that the documents give it', () => {
+test('the simulation example runs from the path that the documentation gives', () => {
   const args = ['sim', 'run', 'dist/examples/simulate.js', '--seed', '12', '--json'];
   const { stdout, status } = spawnSync(
     process.execPath,
@@ -111,7 +111,7 @@ test('an example runs by the name that the documents give it', () => {
   assert.match(stdout, /"scenario":"forgetful-register"/);
 });
 
-test('every entrance that package.json names is in the package', () => {
+test('every bin, exports and imports target in package.json exists in the package', () => {
   const manifest = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8')) as {
     bin: Record<string, string>;
     exports: Record<string, string | Record<string, string>>;
@@ -127,7 +127,7 @@ test('every entrance that package.json names is in the package', () => {
   );
 });
 
-test('a host agent that embeds the package compiles against its types and moves a guest', () => {
+test('a program that embeds the package compiles against its types and migrates a VM', () => {
   const dwcp = join(installed, 'bin/dwcp.js');
   const run = (...args: string[]) =>
     execFileSync(process.execPath, args, { cwd: project, encoding: 'utf8', stdio: 'pipe' });

@@ -49,7 +49,7 @@ test('a VM whose local disk migrated starts at its destination, from the copy, a
   assert.match(drive(log, definition, 'b') ?? '', /file=\/b\/db/);
 });
 
-test('a disk that migrated to the same path is current only at its destination', () => {
+test('a local disk that migrated to the same path on another host cannot be booted from the old host', () => {
   const log = new LoggedVm()
     .start('a', image('/db'))
     .migrate('b', true)
@@ -58,7 +58,7 @@ test('a disk that migrated to the same path is current only at its destination',
   assert.throws(() => boot(log, define(log, spec('/db', 'local')), 'a'), /on "b"/);
 });
 
-test('no host boots a volume that the VM has left, even if the destination never reported', () => {
+test('no host boots a shared volume after a migration copied it, even if the destination never reported the new file', () => {
   const log = new LoggedVm().start('a', image(BASE.file));
   const definition = define(log, spec(BASE.file, 'shared'));
   assert.deepEqual(boot(log, definition, 'c'), definition.spec);
@@ -72,14 +72,14 @@ test('no host boots a volume that the VM has left, even if the destination never
   assert.equal(diskHost(VM, definition, factsOf(log, 'c')), 'b');
 });
 
-test('a volume that was never declared to the running VM stays shared while no migration copies it', () => {
+test('a volume declared shared only after the VM started can be booted anywhere, as long as no migration copies it', () => {
   const log = new LoggedVm().start('a', image(BASE.file));
   const definition = define(log, spec(BASE.file, 'shared'));
   log.migrate('b').report(image(BASE.file));
   assert.deepEqual(boot(log, definition, 'c'), definition.spec);
 });
 
-test('a volume that was left before the log kept images is refused too', () => {
+test('a volume that the VM stopped using before the log recorded disk images is refused at boot too', () => {
   const log = new LoggedVm();
   const definition = define(log, spec(BASE.file, 'shared'));
   log.start('b', image('/b/db')).claim('c');
@@ -97,7 +97,7 @@ test('a start after a snapshot boots the overlay: anywhere if it is shared, else
   assert.deepEqual(booted.sharedDisks, [BASE.file, OVERLAY.file]);
 });
 
-test('under PBFT one host does not choose the file that another opens', () => {
+test('under PBFT, an overlay reported by only one host is not booted elsewhere until the definition names it', () => {
   const log = new LoggedVm('pbft').start('a', BASE).report(OVERLAY).stop();
   assert.throws(
     () => boot(log, define(log, spec(BASE.file, 'shared')), 'c'),
@@ -109,7 +109,7 @@ test('under PBFT one host does not choose the file that another opens', () => {
   );
 });
 
-test('the operator can overrule the log, until the VM has run again', () => {
+test('disksAreCurrent overrides the disk images recorded in the log, but not those that a later run reports', () => {
   const log = new LoggedVm().start('a', BASE).report(OVERLAY).stop();
   const plain = spec(BASE.file, 'shared');
   const definition = define(log, { ...plain, disksAreCurrent: true });
@@ -120,7 +120,7 @@ test('the operator can overrule the log, until the VM has run again', () => {
   assert.match(drive(log, definition, 'c') ?? '', /\/san\/top/);
 });
 
-test("another host's file replaces a local disk only if the operator calls it current", () => {
+test("a file on another host replaces a VM's local disk only if the definition sets disksAreCurrent", () => {
   const log = new LoggedVm().start('a', image('/db'));
   const repeated = define(log, spec('/db', 'local'), 'b');
   log.stop();
@@ -136,7 +136,7 @@ test("another host's file replaces a local disk only if the operator calls it cu
   assert.throws(() => boot(log, definition, 'a'), /are on "b"/);
 });
 
-test('another disk on the same drive is not taken for the first, whose overlay is remembered', () => {
+test("a different disk defined on the same drive boots as defined, and the first disk's overlay is still remembered", () => {
   const other = image('/san/other', { isShared: true });
   const log = new LoggedVm().start('a', BASE).report(OVERLAY).stop();
   assert.match(
@@ -147,7 +147,7 @@ test('another disk on the same drive is not taken for the first, whose overlay i
   assert.match(drive(log, define(log, spec(BASE.file, 'shared')), 'c') ?? '', /\/san\/top/);
 });
 
-test('a definition that spells its file differently boots until the disk has moved', () => {
+test('a definition that names its disk by another path boots until the VM writes to a different file', () => {
   const log = new LoggedVm();
   const definition = define(log, spec('/link/base', 'shared'));
   log.start('a', BASE).migrate('b').report(BASE);
@@ -156,7 +156,7 @@ test('a definition that spells its file differently boots until the disk has mov
   assert.throws(() => boot(log, definition, 'c'), /last wrote to \/san\/top/);
 });
 
-test('a chain of block nodes is replaced under the name that its device uses', () => {
+test('a -blockdev chain is replaced by the current overlay, under the node name that its device uses', () => {
   const args = [
     ...['-blockdev', `driver=file,node-name=f,filename=${BASE.file},cache.direct=on`],
     ...['-blockdev', 'driver=raw,node-name=disk,file=f', '-device', 'virtio-blk,drive=disk'],
@@ -173,7 +173,7 @@ test('a chain of block nodes is replaced under the name that its device uses', (
   assert.deepEqual([option, ...rest], ['-blockdev', '-device', 'virtio-blk,drive=disk']);
 });
 
-test('declaring the overlay beside the file in the arguments does not boot that file', () => {
+test('a VM whose base and overlay are both declared shared boots the overlay, though its arguments name the base', () => {
   const both = { sharedDisks: [BASE.file, OVERLAY.file] };
   for (const engine of ['raft', 'pbft'] as const) {
     const log = new LoggedVm(engine);
@@ -200,7 +200,7 @@ test('an overlay that was committed into its declared backing file is not booted
   }
 });
 
-test('a base without a format node is opened without one after a commit', () => {
+test('a base image without a format node is opened without one after its overlay is committed', () => {
   const args = ['-blockdev', `driver=qcow2,node-name=top,file.filename=${OVERLAY.file}`];
   const log = new LoggedVm().start('a', OVERLAY).report({ ...BASE, format: 'file' });
   const [, node = ''] = boot(log, define(log, spec(OVERLAY.file, 'shared', { args })), 'c').args;
@@ -213,7 +213,7 @@ test('a base without a format node is opened without one after a commit', () => 
   });
 });
 
-test('a snapshot of one disk leaves alone another disk on the same backing file', () => {
+test('a snapshot of one disk does not change the arguments of another disk on the same backing file', () => {
   const over = (name: string) => ({ ...OVERLAY, drive: name, file: `/san/${name}` });
   const node = (name: string) =>
     `driver=qcow2,node-name=${name},backing=base,file.filename=/san/${name}`;
@@ -228,7 +228,7 @@ test('a snapshot of one disk leaves alone another disk on the same backing file'
   assert.match(second, /"node-name":"x".*\/san\/x2/);
 });
 
-test('a file that cannot be replaced in the arguments is refused, not booted', () => {
+test('a boot is refused if the current overlay cannot be substituted into the QEMU arguments', () => {
   const json = `json:{"file":{"filename":"${BASE.file}"}}`;
   for (const [file, args, sharedDisks] of [
     [BASE.file, ['-hda', json], [json, BASE.file]],
@@ -243,28 +243,28 @@ test('a file that cannot be replaced in the arguments is refused, not booted', (
   }
 });
 
-test('a drive with snapshot=on stays so on the current image', () => {
+test('a drive with snapshot=on keeps that option when its file is replaced by the current overlay', () => {
   const log = new LoggedVm().start('a', BASE).report(OVERLAY).stop();
   const args = ['-drive', `file=${BASE.file},snapshot=on`];
   const definition = define(log, spec(BASE.file, 'shared', { args }));
   assert.equal(drive(log, definition, 'c'), 'snapshot=on,file=/san/top,format=qcow2');
 });
 
-test('a plugged disk is not taken for the successor of a declared CD image', () => {
+test('a hot-plugged disk is not mistaken for a replacement of a declared CD image', () => {
   const log = new LoggedVm();
   const definition = define(log, spec(BASE.file, 'shared', { sharedDisks: [BASE.file, '/iso'] }));
   log.start('a', BASE, image('/san/plugged', { drive: 'd1' }));
   assert.deepEqual(boot(log, definition, 'c'), definition.spec);
 });
 
-test('a disk that migrated to the same path is remembered while it is unplugged', () => {
+test('the host of a disk that migrated to the same path is remembered while the disk is unplugged', () => {
   const log = new LoggedVm();
   const definition = define(log, spec('/db', 'local'));
   log.start('a', image('/db')).migrate('b', true).report(image('/db')).report().stop();
   assert.throws(() => boot(log, definition, 'a'), /on "b"/);
 });
 
-test("QEMU's filters, temporary overlays and read-only media are no snapshots", () => {
+test("QEMU's filter nodes, temporary overlays and read-only media are not reported as snapshots", () => {
   const json = (options: object) => `json:${JSON.stringify(options)}`;
   const file = (filename: string) => ({ driver: 'file', filename });
   const base = { filename: 'base', format: 'raw' };
@@ -284,7 +284,7 @@ test("QEMU's filters, temporary overlays and read-only media are no snapshots", 
   ]);
 });
 
-test('a start looks for overlays on the images that the VM wrote, unless the operator overrules that', () => {
+test('a start checks the images that the VM last wrote for unknown overlays, unless disksAreCurrent was set since', () => {
   const log = new LoggedVm();
   const covered = (definition: Definition) =>
     maybeCoveredImages(boot(log, definition, 'a'), definition, log.machine.histories.get(VM));

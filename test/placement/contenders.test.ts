@@ -24,7 +24,7 @@ const CROWDED: Problem = {
   moveCosts: { perVm: 1, perService: 0, between: null },
 };
 
-test('HiGHS proves the cost that trying all 65,536 placements finds', async () => {
+test('HiGHS proves the same optimal cost as a brute-force search of all 65,536 placements', async () => {
   const evaluator = new Evaluator(CROWDED);
   let cost = evaluator.cost;
   for (let placement = 0; placement < 4 ** 8; placement += 1) {
@@ -35,7 +35,7 @@ test('HiGHS proves the cost that trying all 65,536 placements finds', async () =
   assert.equal(proof?.isProven && Math.round(proof.cost), cost);
 });
 
-test('the Q-network learns to relieve a crowded host', () => {
+test("training lowers the cost of the Q-network's placement for an overloaded host", () => {
   const [untrained, trained] = [dqnCost(CROWDED, 1, 1), dqnCost(CROWDED, 1, 1_500)];
   assert.ok(
     trained < untrained && trained < new Evaluator(CROWDED).cost / 4,
@@ -43,7 +43,7 @@ test('the Q-network learns to relieve a crowded host', () => {
   );
 });
 
-test('the gradients of the LSTM are those of its loss', () => {
+test("the LSTM's backpropagated gradients match the finite differences of its loss", () => {
   const model = new Lstm(seededStream(1));
   const history = [30, 50, 20, 80, 40];
   const loss = (): number => Math.abs(Math.log(model.forecast(history) / 500));
@@ -56,7 +56,7 @@ test('the gradients of the LSTM are those of its loss', () => {
   }
 });
 
-test('the LSTM learns a rhythm that a fading mean gets backwards', () => {
+test('the LSTM learns to predict the next change of a periodic signal', () => {
   const trace = Array.from({ length: 96 }, (_, at) => (at % 12 < 6 ? 100 : 300));
   const model = trainLstm([trace], 100);
   assert.ok(model.forecast(trace.slice(0, 30)) > 1.5 * model.forecast(trace.slice(0, 36)));

@@ -44,7 +44,7 @@ before(async () => {
 
 after(() => cluster.stop());
 
-test('a third host checks, holds, cancels and cuts over a migration', async () => {
+test('a host that is neither source nor destination can dry-run, hold, cancel and cut over a migration', async () => {
   await shows('c', 'auto running a, plain stopped null');
   await at('c').checkMove('auto', { to: 'b' });
   await assert.rejects(
@@ -62,7 +62,7 @@ test('a third host checks, holds, cancels and cuts over a migration', async () =
   await shows('c', 'auto running b, plain stopped null');
 });
 
-test('a drained host takes no VM until it is restored, and then gets its own back', async () => {
+test('a drained host accepts no VM until it is restored, and then its VMs migrate back', async () => {
   const drained = dwcp('c', 'host', 'drain', 'b');
   assert.equal(drained.status, 0, drained.stderr);
   assert.deepEqual(await at('b').guests(), []);
@@ -76,7 +76,7 @@ test('a drained host takes no VM until it is restored, and then gets its own bac
   await shows('a', 'auto running b, plain stopped null');
 });
 
-test('after a reboot only the autostart VM runs again, in a new epoch', async () => {
+test('after a host reboots, only its autostart VM runs again, with a higher ownership epoch', async () => {
   await at('a').startVm('plain', 'b');
   const epoch =
     (await at('b').guests()).find(({ name }) => name === 'auto')?.epoch ?? assert.fail();
@@ -88,7 +88,7 @@ test('after a reboot only the autostart VM runs again, in a new epoch', async ()
   assert.ok(((await at('b').guests())[0]?.epoch ?? 0) > epoch);
 });
 
-test('status --check fails while a VM should run or the quorum is lost, and passes otherwise', async () => {
+test('status --check fails while a VM that should run is down or the quorum is lost, and passes otherwise', async () => {
   const isNamed = () =>
     /^problem: plain should run: it went down with b/m.test(dwcp('a', 'status', '--check').stdout);
   await until(isNamed, 'status names the VM that stayed off');

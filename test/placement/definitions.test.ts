@@ -7,7 +7,7 @@ function qemu(line: string, sharedDisks: readonly string[] = []): VmSpec {
   return { kind: 'qemu', args: line.split(' '), sharedDisks, localDisks: [] };
 }
 
-test('a writable disk must be declared, in whichever notation', () => {
+test('a VM definition with an undeclared writable disk is refused, in every QEMU option syntax', () => {
   for (const line of [
     '/d',
     '-hda /d',
@@ -24,18 +24,18 @@ test('a writable disk must be declared, in whichever notation', () => {
   );
 });
 
-test('a definition says nothing that belongs to one process or one folder', () => {
+test('a VM definition with -daemonize, a tap script or a relative disk path is refused', () => {
   for (const line of ['-daemonize', '-netdev tap,script=/up', '-hda disk.raw']) {
     assert.throws(() => acceptSpec(qemu(line, ['disk.raw'])), { code: 'ERR_DWCP_USAGE' }, line);
   }
 });
 
-test('what a VM needs of its host is read from its arguments', () => {
+test("a VM's memory size, CPU count and machine type are read from its QEMU arguments", () => {
   const { memoryBytes, cpus, machine } = factsOf('v', qemu('-M q35 -machine usb=on -m 2G -smp 4'));
   assert.deepEqual([memoryBytes, cpus, machine], [2 ** 31, 4, { machine: 'q35' }]);
 });
 
-test('local disks are opened on their host alone, and not after a later owner', () => {
+test("a VM's local disks can be opened only on their host, and not if the VM has had a later owner", () => {
   const definition = { spec: qemu('-hda /d'), images: { host: 'a', epoch: 3 } };
   checkImages('v', definition, 'a', 3);
   assert.throws(() => checkImages('v', definition, 'b', 3), /are on "a"/);

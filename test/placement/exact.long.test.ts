@@ -27,12 +27,12 @@ async function solved(goal: PlanGoal, group: Cluster) {
   return [...moved, best.isOptimal];
 }
 
-test('the solver takes more VMs off a host than largest-first, and proves that no more can go', async () => {
+test('the exact solver evacuates more VMs than the largest-first heuristic, and proves its plan optimal', async () => {
   const group = cluster([host('a', 64, vmsOf(6, 4, 3)), host('b', 7), host('c', 64)]);
   assert.deepEqual(await solved(EVACUATE, { ...group, quarantined: ['c'] }), ['v6', 'v3,v4', true]);
 });
 
-test('the solver finds a cheaper rebalancing than steepest-first', async () => {
+test('the exact solver finds a cheaper rebalancing plan than the greedy heuristic', async () => {
   const group = cluster([host('a', 100, vmsOf(30, 20, 19, 31)), host('b', 80)]);
   assert.deepEqual(await solved({ type: 'rebalance', subject: '' }, group), [
     'v19,v31',
@@ -41,7 +41,7 @@ test('the solver finds a cheaper rebalancing than steepest-first', async () => {
   ]);
 });
 
-test('a solution that uses up the reserve is dropped, and proves nothing', async () => {
+test('a solution that would use up the failover capacity is discarded, and no optimality is claimed', async () => {
   const group = cluster([
     host('a', 8, vmsOf(4)),
     host('b', 6),

@@ -94,7 +94,7 @@ class Site {
   }
 }
 
-test('a VM starts once, and starts elsewhere after it was stopped', () => {
+test('a running VM cannot be started a second time, but starts on another host after it is stopped', () => {
   const site = new Site();
   assert.equal(site.start('c'), 'ERR_DWCP_GUEST_STATE');
   const { commands } = site.group.node('b');
@@ -106,7 +106,7 @@ test('a VM starts once, and starts elsewhere after it was stopped', () => {
   assert.deepEqual([site.owner, site.boots], ['c', ['a', 'c']]);
 });
 
-test('the failover target claims and starts a VM only after its own fencing command succeeded', () => {
+test('the failover target claims and starts a VM only after it has fenced the dead host successfully', () => {
   const site = new Site();
   site.group.host('a').crash();
   site.command(0).done(failed(new DwcpError('ERR_DWCP_NOT_OWNER', 'no route')));
@@ -120,7 +120,7 @@ test('the failover target claims and starts a VM only after its own fencing comm
   assert.deepEqual([site.owner, site.boots], [last.by, ['a', last.by]]);
 });
 
-test('a full quota of definitions blocks neither a drain nor a failover', () => {
+test('a full storage quota for VM definitions blocks neither a drain nor a failover', () => {
   const site = new Site();
   const { group } = site;
   const filler = 'x'.repeat(quotaBytes('operator', 'raft'));
@@ -140,7 +140,7 @@ test('a full quota of definitions blocks neither a drain nor a failover', () => 
   group.until(() => group.node('b').view.guests.has('db'), 'the restart');
 });
 
-test('the death of an idle PBFT primary begins a failover too', () => {
+test('the crash of an idle PBFT primary also triggers fencing and failover', () => {
   const hosts = [...HOSTS, 'd'];
   const site = new Site(5_000, undefined, hosts);
   assert.equal(site.group.node('b').ownership.group().leader, 'a');
@@ -149,7 +149,7 @@ test('the death of an idle PBFT primary begins a failover too', () => {
   assert.equal(site.command(0).against, 'a');
 });
 
-test('a host that comes back while its fencing command runs keeps its power and its VM', () => {
+test('the fencing command is killed if its target host comes back, and that host keeps its VM', () => {
   const site = new Site(60_000);
   const { group } = site;
   group.host('a').crash();
@@ -159,7 +159,7 @@ test('a host that comes back while its fencing command runs keeps its power and 
   assert.deepEqual([site.owner, site.boots], ['a', ['a']]);
 });
 
-test('the stop of a plan is answered only once it is stored', () => {
+test('a request to stop a plan fails if the stop cannot be written to disk', () => {
   let isDiskFull = false;
   const site = new Site(5_000, () => isDiskFull);
   const { commands } = site.group.node('b');
@@ -186,7 +186,7 @@ test('the stop of a plan is answered only once it is stored', () => {
   );
 });
 
-test('a host whose registration was held up does not boot what was replaced meanwhile', (t) => {
+test('a VM does not boot if its definition was replaced while its registration was delayed', (t) => {
   const site = new Site();
   const { group } = site;
   const { commands } = group.node('b');

@@ -26,24 +26,24 @@ function run(...command: readonly string[]): Promise<void> {
   return promised((done) => runFencingCommand(command, 'b', done));
 }
 
-test('a fencing command must name the host', () => {
+test('a fencing command must be an argument list with a program and the @HOST@ placeholder', () => {
   for (const said of ['off @HOST@', ['true'], ['', '@HOST@']])
     assert.equal(FENCING.command.read(said), null);
 });
 
-test('only exit status 0 is success', async () => {
+test('a fencing command succeeds only with exit status 0', async () => {
   await run('test', '@HOST@', '=', 'b');
   await assert.rejects(run('sh', '-c', 'echo no route >&2; exit 3'), /sh ended with 3: no route/);
   await assert.rejects(run('/no/such/program'), /ENOENT/);
   await assert.rejects(run('/dev/null/program'), /ENOTDIR/);
 });
 
-test('a command that is killed has failed', async () => {
+test('a fencing command that is killed at its timeout counts as failed', async () => {
   const killed = promised<void>((done) => runFencingCommand(['sleep', '600'], 'b', done)());
   await assert.rejects(killed, /sleep timed out/);
 });
 
-test('a command and its children end with an agent that is killed', async () => {
+test("a fencing command's child processes end when the agent is killed", async () => {
   const pidFile = join(directory, 'pid');
   const command = [
     'sh',
@@ -77,7 +77,7 @@ test('a fence agent gets its options on standard input, and must confirm a power
   );
 });
 
-test('no option of a fence agent can name an action, and no refusal repeats a password', () => {
+test('fence agent options that set an action or are malformed are refused, without the password in the error', () => {
   const device = { agent: 'fence_ipmilan', password: 'hunter2' };
   assert.deepEqual(FENCING.hosts.read({ a: device }), { a: device });
   for (const flaw of [

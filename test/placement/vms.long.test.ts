@@ -20,7 +20,7 @@ before(async () => {
 
 after(() => cluster.stop());
 
-test('of two starts at once one succeeds, and any agent stops the VM', async () => {
+test("only one of two concurrent starts of a VM succeeds, and another host's agent can stop the VM", async () => {
   const starts = await Promise.allSettled([at('a').startVm(VM, 'b'), at('c').startVm(VM, 'c')]);
   const hosts = starts.flatMap((start) => (start.status === 'fulfilled' ? start.value : []));
   assert.equal(hosts.length, 1);
@@ -29,7 +29,7 @@ test('of two starts at once one succeeds, and any agent stops the VM', async () 
   assert.deepEqual([...(await at('b').guests()), ...(await at('c').guests())], []);
 });
 
-test('the VM of a dead host starts again where its rules say, but only after a claim', async () => {
+test('the VM of a dead host starts on a host that its placement rules allow, but only after the operator claims it', async () => {
   await at('a').setRules(VM, { ...NO_RULES, requires: { site: ['hall'] } });
   await assert.rejects(
     at('a').startVm(VM, 'a'),
@@ -51,7 +51,7 @@ test('the VM of a dead host starts again where its rules say, but only after a c
   assert.ok(again?.state === 'running' && again.epoch > guest.epoch);
 });
 
-test('a host that was away learns that a definition is gone', async () => {
+test('a host that was down learns after its restart that a VM definition was deleted', async () => {
   await at('a').defineVm(VM, null);
   await cluster.restart('b');
   await until(

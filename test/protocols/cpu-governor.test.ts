@@ -23,24 +23,24 @@ function shares(
   });
 }
 
-test('after one interval sending stays at the limit', () => {
+test('from the second interval on, the CPU use of sending stays at the limit', () => {
   const used = shares(new CpuGovernor(25), () => 0.001, 10);
   assert.equal(used[0], 100);
   for (const share of used.slice(1)) assert.ok(Math.abs(share - 25) < 1, `${used}`);
 });
 
-test('a byte that becomes dearer is noticed within a few intervals', () => {
+test('CPU use returns to the limit within a few intervals after the cost per byte triples', () => {
   const used = shares(new CpuGovernor(25), (second) => (second < 5 ? 0.001 : 0.003), 20);
   assert.ok((used[5] ?? 0) > 70, 'the first interval could not know');
   for (const share of used.slice(12)) assert.ok(Math.abs(share - 25) < 3, `${used}`);
 });
 
-test('an idle host learns nothing and is not held back for what else it did', () => {
+test('a host that sends almost nothing is not rate-limited for CPU time used by other work', () => {
   const governor = new CpuGovernor(10);
   assert.equal(governor.step({ elapsedUs: SECOND_US, cpuUs: SECOND_US, sentBytes: 1000 }), 0);
 });
 
-test('however little is allowed, a migration does not stand still', () => {
+test('the send rate stays at 1 MiB/s even under the lowest CPU limit', () => {
   const governor = new CpuGovernor(1);
   const sample = { elapsedUs: SECOND_US, cpuUs: SECOND_US, sentBytes: 2 ** 20 };
   assert.equal(governor.step(sample), 2 ** 20);

@@ -36,7 +36,7 @@ const listOf = (digests: Digests): readonly bigint[] => [
   ...new BigUint64Array(listDigests(digests).buffer),
 ];
 
-test('runs differ in the same pages as their lists', () => {
+test('comparing run-length digests finds the same pages as comparing the expanded lists', () => {
   fc.assert(
     fc.property(memory, memory, (left, right) => {
       const found: [number, bigint | undefined][] = [];
@@ -53,7 +53,7 @@ test('runs differ in the same pages as their lists', () => {
   );
 });
 
-test('runs cross the wire unchanged', () => {
+test('run-length digests are unchanged by encoding and decoding', () => {
   fc.assert(
     fc.property(memory, (digests) => {
       const wire = dwcp.DigestBlock.encode(encodeDigests(digests)).finish();
@@ -64,7 +64,7 @@ test('runs cross the wire unchanged', () => {
   );
 });
 
-test("a disk's block is folded only if all of its digests are equal", () => {
+test("a disk's digests are collapsed into one run only if all of them are equal", () => {
   const equal = bytesOf(Array.from({ length: 100 }, () => 7n));
   assert.deepEqual(encodeDigests([foldedRun(equal)]), {
     digests: bytesOf([7n]),
@@ -77,7 +77,7 @@ test("a disk's block is folded only if all of its digests are equal", () => {
   }
 });
 
-test('a malformed or oversized block is refused', () => {
+test('a malformed or oversized digest block is refused', () => {
   const one = new Uint8Array(PAGE_DIGEST_BYTES);
   const full = new Uint8Array(DIGEST_BLOCK_PAGES * PAGE_DIGEST_BYTES);
   for (const block of [

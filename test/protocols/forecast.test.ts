@@ -11,7 +11,7 @@ import { seededStream } from '../../src/util/seeded-stream.ts';
 
 const MB = 1e6;
 
-test('a link that holds its rate is forecast at it, and one that swings at its mean', () => {
+test('a steady link is forecast at its rate, and an oscillating one at its mean', () => {
   const steady = new LinkForecaster();
   assert.equal(steady.forecast(), null);
   for (let sample = 0; sample < 50; sample += 1) steady.add(80 * MB);
@@ -21,14 +21,14 @@ test('a link that holds its rate is forecast at it, and one that swings at its m
   assert.ok(Math.abs((swinging.mean(HORIZON) ?? 0) - 50) < 2);
 });
 
-test('after a rate fell to a quarter, half of the gap is closed within three samples', () => {
+test("after a link's rate falls to a quarter, the forecast closes half of the gap within three samples", () => {
   const link = new LinkForecaster();
   for (let sample = 0; sample < 60; sample += 1) link.add(100 * MB);
   for (let sample = 0; sample < 3; sample += 1) link.add(25 * MB);
   assert.ok((link.forecast()?.bytesPerSec ?? 0) <= 62.5 * MB);
 });
 
-test('an interval is unknown at first, and then holds the share that it promises', () => {
+test('a confidence interval is null at first, and then covers the requested share of the samples', () => {
   for (const wanted of [0.8, 0.9]) {
     const chance = seededStream(7);
     const confidence = new Confidence(wanted);
@@ -50,7 +50,7 @@ test('an interval is unknown at first, and then holds the share that it promises
   }
 });
 
-test('a move lasts between what its memory takes and what a guest that never rests would take', () => {
+test('the predicted duration of a migration lies within the bounds for an idle and a constantly writing VM', () => {
   const amounts = fc.record({
     bytes: fc.integer({ min: MB, max: 1e5 * MB }),
     bytesPerSec: fc.integer({ min: MB, max: 1e4 * MB }),
@@ -69,7 +69,7 @@ test('a move lasts between what its memory takes and what a guest that never res
   fc.assert(property, { seed: 18 });
 });
 
-test('a small hot set does not keep a move from ending, a whole memory does', () => {
+test('a migration is predicted to converge with a small hot set, but not if all memory is dirtied that fast', () => {
   const move = { bytes: 1000 * MB, bytesPerSec: 100 * MB, maxDowntimeMs: 300 };
   // The guest writes at twice the link's rate, but only to 20 MB, which can be sent during the
   // downtime.
@@ -77,7 +77,7 @@ test('a small hot set does not keep a move from ending, a whole memory does', ()
   assert.equal(moveMs({ ...move, dirtied: evenly(200 * MB, 1000 * MB) }), null);
 });
 
-test('three samples far outside all before are a drift, and an outlier is none', () => {
+test("three consecutive outliers reset a link's forecast to the new rate, and a single outlier does not", () => {
   const after = (...rates: number[]): number => {
     const link = new LinkForecaster();
     for (const rate of [...Array(60).fill(100), ...rates]) link.add(rate);
@@ -87,7 +87,7 @@ test('three samples far outside all before are a drift, and an outlier is none',
   assert.ok(after(25) > 75);
 });
 
-test('a move tells a hot set from even writing, and a limit from the rate of its link', () => {
+test("the migration meter distinguishes a hot set from uniform writes, and a bandwidth limit from the link's rate", () => {
   const metered = (secondRate: number, maxBandwidth: number): MigrationMeter => {
     const sample = { ...NO_TRANSFER, totalBytes: 100 * MB, wireBytes: 110 * MB, maxBandwidth };
     const meter = new MigrationMeter({ ...sample, nowUs: 0, isCopying: true });

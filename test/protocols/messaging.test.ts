@@ -88,7 +88,7 @@ const action = fc.oneof(
   { weight: 1, arbitrary: fc.constant('reconnect' as const) },
 );
 
-test('asks arrive in order, at most once and within the window, and each gets its own reply', () => {
+test('requests arrive in order, at most once and within the window, and each gets its own reply', () => {
   const steps = fc.array(fc.tuple(fc.boolean(), action), { maxLength: 150, size: 'max' });
   const property = fc.property(steps, (actions) => {
     const [a, b] = [new End(), new End()];
@@ -192,7 +192,7 @@ test('no bytes from a peer make the channel throw', () => {
   fc.assert(property, { numRuns: 500 });
 });
 
-test('a peer that breaks a bound is refused until it connects again', () => {
+test('a peer that exceeds a limit is refused until it reconnects', () => {
   const endless = (pieceBytes: number, count: number): ChannelInput[] =>
     Array(count).fill(frameOf({ pieces: [new Uint8Array(pieceBytes)], isCut: true }));
   const longName = dwcp.ActorRecord.encode({ actor: 'a'.repeat(129) }).finish();
@@ -226,7 +226,7 @@ test('a message waits ten ticks for a link, and not at all for a peer of an olde
   assert.deepEqual(codes, Array(3).fill('ERR_DWCP_FEATURE'));
 });
 
-test('a reply that finds the queue full becomes a refusal', () => {
+test('a reply that does not fit in the send queue is replaced by a refusal', () => {
   const [asker, answerer] = [new Channel(), linked()];
   asker.step(UP);
   const answer = new Uint8Array(MESSAGE_BYTES_MAX);

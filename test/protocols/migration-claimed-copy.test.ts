@@ -64,28 +64,28 @@ test('a destination that no longer runs the VM allows a claim, but does not prov
   }
 });
 
-test('a claim resumes the copy after a failed resume, even if that news came before the commit', () => {
+test('a claim resumes the frozen source after the destination fails to resume, even if reported before the commit', () => {
   const [refused, absent] = [failure('ERR_DWCP_QMP'), failure('ERR_DWCP_OUTCOME_UNKNOWN')];
   assert.equal(sourceAfter(COMMITTED, refused, absent, CLAIMED).phase, 'unfencing');
   assert.equal(sourceAfter(refused, COMMITTED, absent, CLAIMED).phase, 'unfencing');
 });
 
-test('a copy that awaits the operator goes on doing so, whatever failure is reported later', () => {
+test('a frozen source that awaits the operator keeps waiting, whatever failure is reported later', () => {
   assert.equal(sourceAfter(COMMITTED, CLAIMED, failure('ERR_DWCP_QMP')).copy, 'undecided');
 });
 
-test('nobody is asked about a copy that the previous agent has resumed already', () => {
+test('no peer is queried about a source VM that the previous agent already resumed', () => {
   assert.equal(sourceAfter({ type: 'foundRunning' }, COMMITTED, CLAIMED).phase, 'unfencing');
 });
 
-test('nobody is asked about a copy that died with its host, so its migration ends with the claim', () => {
+test('no peer is queried about a source VM that died with its host, so the claim ends its migration', () => {
   const source = restoredSource(true);
   const gone = { type: 'done', operation: 'unfence', outcome: failed(GONE) } as const;
   for (const input of [COMMITTED, CLAIMED, gone]) source.step({ ...input, nowUs: 0 });
   assert.equal(source.phase, 'finished');
 });
 
-test('nobody is asked about a copy that exits before or after the claim', () => {
+test('no peer is queried about a source VM that exits before or after the claim', () => {
   const exit = { type: 'copyGone' } as const;
   assert.equal(sourceAfter(COMMITTED, exit, CLAIMED).phase, 'unfencing');
   const waiting = sourceAfter(COMMITTED, CLAIMED);
@@ -97,7 +97,7 @@ test('nobody is asked about a copy that exits before or after the claim', () => 
   assert.equal(waiting.phase, 'unfencing');
 });
 
-test('a post-copy whose source process is gone ends, even if nobody knows whether the VM is whole', () => {
+test("a post-copy migration ends when its source process is gone, even if the VM's memory may be incomplete", () => {
   const source = restoredSource(true, true);
   const step = (input: SourceInput) => source.step({ ...input, nowUs: 0 });
   const asked = step(COMMITTED).find((effect) => effect.type === 'send');
@@ -120,7 +120,7 @@ test('a destination that restarted during post-copy does not claim to have all m
   assert.deepEqual(said, { type: 'resumed', isWhole: false });
 });
 
-test('a restarted destination tries again to take over a paused VM, but not for ever', () => {
+test('a restarted destination retries taking over a paused VM a limited number of times', () => {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false, isHeld: true };
   const begin = { type: 'arrived', record, isAlive: true } as const;
   const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });

@@ -33,7 +33,7 @@ function input(
 }
 
 describe('the convergence decision', () => {
-  it('goes another round while what is left needs more downtime than allowed', () => {
+  it('runs another round while the remaining memory needs more downtime than allowed', () => {
     const decision = decideConvergence(input([500 * MB]));
     assert.equal(decision.action, 'round');
     assert.equal(decision.predictedDowntimeMs, 500);
@@ -43,7 +43,7 @@ describe('the convergence decision', () => {
     );
   });
 
-  it('counts with the limit of the link, not with what the round reached before it was set', () => {
+  it("uses the link's current rate limit, not the rate of a round from before the limit was set", () => {
     const limited = decideConvergence(input([100 * MB], { maxBytesPerSec: 200 * MB }));
     assert.equal(limited.action, 'round');
     assert.equal(limited.predictedDowntimeMs, 500);
@@ -51,13 +51,13 @@ describe('the convergence decision', () => {
     assert.equal(roomy.predictedDowntimeMs, 100);
   });
 
-  it('polishes below the limit while a round still pays, then stops', () => {
+  it('runs extra rounds below the downtime limit while they still help, then switches over', () => {
     assert.equal(decideConvergence(input([100 * MB])).action, 'round');
     const last = decideConvergence(input([80 * MB, 20 * MB, 5 * MB]));
     assert.equal(last.action, 'stopAndCopy');
   });
 
-  it('does not polish what takes less time than half a round that only waits for the way', () => {
+  it('skips an extra round if the remainder takes less than half the time of an empty round', () => {
     const left = [80 * MB, 20 * MB];
     assert.equal(decideConvergence(input(left, { emptyRoundMs: 5 })).action, 'round');
     assert.equal(decideConvergence(input(left, { emptyRoundMs: 90 })).action, 'stopAndCopy');
@@ -65,11 +65,11 @@ describe('the convergence decision', () => {
     assert.equal(muchOfIt.action, 'round', 'never more than a tenth of what is allowed');
   });
 
-  it('stops at once when the hypervisor stopped the guest by itself', () => {
+  it('switches over immediately if the hypervisor paused the VM by itself', () => {
     assert.equal(decideConvergence(input([900 * MB], { stopped: true })).action, 'stopAndCopy');
   });
 
-  it('waits for a low point that it saw lately, and not for ever', () => {
+  it('waits a limited time for the dirty memory to return to a recent minimum', () => {
     const busy = { dirtyBytesPerSec: 900 * MB };
     const high = decideConvergence(input([500 * MB, 60 * MB, 250 * MB], busy));
     assert.equal(high.action, 'round');
@@ -83,7 +83,7 @@ describe('the convergence decision', () => {
     assert.equal(late.action, 'stopAndCopy');
   });
 
-  it('calls it stalled after rounds that did not get below the best, though they go up and down', () => {
+  it('reports a stall after rounds that fluctuate without reaching a new minimum', () => {
     const series = [800 * MB];
     for (let more = 0; more < STALLED_ROUNDS_MAX; more += 1) {
       assert.equal(decideConvergence(input(series)).action, 'round');
@@ -95,13 +95,13 @@ describe('the convergence decision', () => {
     assert.equal(decision.etaMs, null, 'no estimate for what cannot end');
   });
 
-  it('calls it stalled when it shrinks too slowly to end', () => {
+  it('reports a stall if the remaining memory shrinks too slowly to finish', () => {
     const series = [900 * MB, 700 * MB];
     assert.equal(decideConvergence(input(series)).action, 'round');
     assert.equal(decideConvergence(input(series, { round: ROUNDS_MAX })).action, 'stalled');
   });
 
-  it('estimates an interval from the wire alone to the wire less the dirtying', () => {
+  it('estimates the remaining time as a range, from the link rate to the link rate minus the dirty rate', () => {
     assert.deepEqual(decideConvergence(input([100 * MB])).etaMs, { low: 100, high: 112 });
   });
 });

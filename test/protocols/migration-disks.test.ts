@@ -34,9 +34,9 @@ function moved(verify: VerifyMode, order: readonly number[], damagedPage?: numbe
   return world;
 }
 
-describe('disks that move along', () => {
+describe('disks that are copied with a migration', () => {
   for (const verify of ['after', 'strict'] as const) {
-    it(`are compared once the guest runs (${verify})`, () => {
+    it(`are verified once the VM runs at the destination (${verify})`, () => {
       fc.assert(
         fc.property(orders, (order) => {
           assert.deepEqual(moved(verify, order).verification, {
@@ -56,11 +56,11 @@ describe('disks that move along', () => {
     });
   }
 
-  it('are not compared where nothing is', () => {
+  it('are not verified when verification is off', () => {
     assert.equal(moved('off', []).verification, null);
   });
 
-  it('are told apart when a block differs', () => {
+  it('are reported as different when one block differs', () => {
     const last = moved('strict', [], MEMORY_PAGES + 99).verification;
     const isEqual = (name: string) => last?.disks.find((disk) => disk.name === name)?.isEqual;
     assert.deepEqual([last?.differentPages, isEqual('vda'), isEqual('vdb')], [1, false, true]);

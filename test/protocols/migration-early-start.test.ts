@@ -25,13 +25,13 @@ function waiting(): MigrationWorld {
   return world;
 }
 
-test('the source sends one round, and pauses the VM only once the destination has started', () => {
+test('the source sends one round, and pauses the VM only once the destination QEMU has started', () => {
   const world = waiting();
   world.stepDestination(STARTED);
   assertMoved(settle(world));
 });
 
-test('a cut that loses the news of the start delays the migration, and no more', () => {
+test("a link failure that loses the destination's start notification only delays the migration", () => {
   const world = waiting();
   world.linkDown();
   world.stepDestination(STARTED);
@@ -48,14 +48,14 @@ test("a late refusal leaves the VM running, with the destination's reason", () =
   assert.ok(world.isSettled);
 });
 
-test('a destination that never starts is given up', () => {
+test('the migration is aborted if the destination QEMU never starts', () => {
   const world = waiting();
   world.fireTimers();
   assert.equal(settle(world).settledBy, 'stayed');
   assert.deepEqual(world.guest.copies, { source: 'running', destination: 'absent' });
 });
 
-test('a slow start is abandoned once its migration is aborted, and not before', () => {
+test('a slow destination start is abandoned only once its migration is aborted', () => {
   const { terms } = waiting();
   const begin = { type: 'asked', terms } as const;
   const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });

@@ -12,8 +12,8 @@ function* play(world: MigrationWorld, order: readonly number[]): Generator<void>
   for (let step = 0; world.advance(order[step] ?? 0); step += 1) yield;
 }
 
-describe('a guest whose process has said all', () => {
-  it('is fenced while its destination QEMU loads, and committed once that has', () => {
+describe('a VM whose source QEMU has sent all of its state', () => {
+  it('is frozen while the destination QEMU loads, and is committed only after the load', () => {
     let early = 0;
     fc.assert(
       fc.property(orders, (order) => {
@@ -30,7 +30,7 @@ describe('a guest whose process has said all', () => {
     assert.ok(early > 0, 'the fence was never the first');
   });
 
-  it('goes on where it was when its destination QEMU cannot be loaded', () => {
+  it('resumes on the source if the destination QEMU fails to load', () => {
     fc.assert(
       fc.property(orders, (order) => {
         const world = new MigrationWorld({ verify: 'off', pageCount: 1000, failsToLoad: true });
@@ -43,7 +43,7 @@ describe('a guest whose process has said all', () => {
     );
   });
 
-  it('is compared before it is fenced where that was asked for', () => {
+  it('has its memory compared before it is frozen, under strict verification', () => {
     const world = new MigrationWorld({ verify: 'strict', pageCount: 1000 });
     while (!world.fencedWasSent && world.advance(0));
     assert.equal(world.source.comparedPages, 1000);

@@ -24,9 +24,9 @@ function worldAfter(verify: VerifyMode, count: number): MigrationWorld {
   return world;
 }
 
-describe('a cut before fenced was sent', () => {
+describe('a link failure before the source reports the VM frozen', () => {
   for (const verify of ['after', 'strict', 'off'] as const) {
-    it(`does not end the migration at any step that holds something, verify ${verify}`, () => {
+    it(`does not abort the migration in any resumable phase, verify ${verify}`, () => {
       const held = new Set<string>();
       for (let count = 0; ; count += 1) {
         const world = worldAfter(verify, count);
@@ -51,7 +51,7 @@ describe('a cut before fenced was sent', () => {
     });
   }
 
-  it('says how long it waits of how long it may, and gives up after that', () => {
+  it('is reported with the elapsed and maximum wait, and aborts the migration after the maximum', () => {
     const world = advanceTo('precopy', worldAfter('off', 0));
     world.linkDown();
     const now = world.nowUs;
@@ -65,7 +65,7 @@ describe('a cut before fenced was sent', () => {
     assert.deepEqual(world.guest.copies, { source: 'running', destination: 'absent' });
   });
 
-  it('is a stopped guest’s downtime, which is all the longer it waits', () => {
+  it('is waited out for no longer than the downtime limit if the VM is paused', () => {
     const world = advanceTo('awaitLoaded', worldAfter('off', 0));
     world.linkDown();
     assert.equal(
@@ -74,7 +74,7 @@ describe('a cut before fenced was sent', () => {
     );
   });
 
-  it('can be cancelled', () => {
+  it('does not prevent cancelling the migration', () => {
     const world = advanceTo('precopy', worldAfter('off', 0));
     world.linkDown();
     world.inject('cancel');
@@ -89,10 +89,10 @@ describe('a cut before fenced was sent', () => {
   });
 });
 
-describe('the return path over a cut', () => {
+describe("QEMU's return path across a link failure", () => {
   const attestation = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-  it('carries each byte once and in order, whatever was lost and said again', () => {
+  it('delivers each byte once and in order, despite losses and retransmissions', () => {
     const log = new ReturnLog();
     const reader = new ReturnReader();
     const heard: string[] = [];
@@ -112,7 +112,7 @@ describe('the return path over a cut', () => {
     assert.equal(heard.join(''), 'one two three');
   });
 
-  it('refuses a hole, what was never said, and a guest that never ends', () => {
+  it('rejects a gap, an acknowledgement of unsent bytes, and unbounded output', () => {
     const reader = new ReturnReader();
     assert.equal(reader.take({ offset: 1, data: attestation('x') }), null);
     const log = new ReturnLog();
@@ -123,8 +123,8 @@ describe('the return path over a cut', () => {
   });
 });
 
-describe('a destination that gives up', () => {
-  it('is heard with its cause, also after the reset of its transfers', () => {
+describe('a destination that aborts the migration', () => {
+  it('has its error reported by the source, even after its transfers were reset', () => {
     const world = advanceTo('precopy', new MigrationWorld({ verify: 'off', pageCount: 100 }));
     const reset = new DwcpError('ERR_DWCP_PROTOCOL', 'the peer has no open transfer with this id');
     const error = new DwcpError('ERR_DWCP_GUEST_FAILED', 'the incoming QEMU is gone');
@@ -136,7 +136,7 @@ describe('a destination that gives up', () => {
   });
 });
 
-describe('a cut after fenced was sent', () => {
+describe('a link failure after the source reports the VM frozen', () => {
   it('keeps the frozen copy for seconds at most, although the destination may have stopped comparing', () => {
     let unanswered = 0;
     const orders = fc.array(fc.nat(6), { minLength: 60, maxLength: 60 });

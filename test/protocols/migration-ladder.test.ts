@@ -126,8 +126,8 @@ const HOPELESS: Trace = {
   throttlePercentMax: 0,
 };
 
-describe('the convergence ladder', () => {
-  it('learns from rounds with next to nothing to send what waiting for the way takes', () => {
+describe('escalation of convergence measures', () => {
+  it('learns the fixed latency of a round from nearly empty rounds', () => {
     const ladder = new ConvergenceLadder({
       maxDowntimeMs: 300,
       maxDowntimeCeilingMs: 300,
@@ -140,7 +140,7 @@ describe('the convergence ladder', () => {
     assert.equal(ladder.afterRound({ ...round, ...second }).action, 'stopAndCopy');
   });
 
-  it('always ends, and never stops a guest for longer than is allowed', () => {
+  it('always terminates, and never pauses a VM for longer than the downtime limit', () => {
     fc.assert(
       fc.property(traces, (trace) => {
         const { decision, neededMs, ladder } = run(trace);
@@ -153,7 +153,7 @@ describe('the convergence ladder', () => {
     );
   });
 
-  it('stops at a low point of what is left, or once it waited long enough for one', () => {
+  it('switches over at a minimum of dirty memory, or after waiting long enough for one', () => {
     fc.assert(
       fc.property(traces, (trace) => {
         const { decision, left, neededMs } = run(trace);
@@ -168,7 +168,7 @@ describe('the convergence ladder', () => {
     );
   });
 
-  it('judges the wire by rounds that had something to send', () => {
+  it('estimates the link rate only from rounds that had data to send', () => {
     const limits = { maxDowntimeMs: 300, maxDowntimeCeilingMs: 300, throttlePercentMax: 0 };
     const ladder = new ConvergenceLadder(limits);
     const round = { elapsedUs: 1e5, dirtyBytesPerSec: 0, maxBytesPerSec: 0, stopped: false };
@@ -179,7 +179,7 @@ describe('the convergence ladder', () => {
     assert.equal(ladder.afterRound(second).action, 'stopAndCopy');
   });
 
-  it('catches a workload that breathes at the bottom of its breath', () => {
+  it('switches over a periodic workload when its dirty memory is lowest', () => {
     // The guest is quiet in every fourth round, which leaves little to send. The next round leaves
     // a lot again.
     const breath = [900, 900, 900, 100].map((rate) => rate * MB);
@@ -190,7 +190,7 @@ describe('the convergence ladder', () => {
     assert.deepEqual(found.helps, [], 'nothing else was needed');
   });
 
-  it('takes its steps in order, each after the one before it did not help', () => {
+  it('applies its measures in order, each only after the previous one did not help', () => {
     const ladder = { throttlePercentMax: 60, maxDowntimeCeilingMs: 400 };
     const {
       decision,
@@ -221,7 +221,7 @@ describe('the convergence ladder', () => {
     assert.match(decision.error.message, /tried: compress more; more streams/);
   });
 
-  it('takes post-copy in the place of giving up, last of all, where that is allowed', () => {
+  it('uses post-copy as the last resort instead of aborting, if post-copy is allowed', () => {
     const raised = { ...HOPELESS, maxDowntimeCeilingMs: 301, dirtyBytesPerSec: [9000 * MB] };
     const { decision, ladder } = run({ ...raised, mayPostcopy: true });
     assert.equal(decision.action, 'postcopy');
@@ -230,7 +230,7 @@ describe('the convergence ladder', () => {
     assert.equal(run(raised).decision.action, 'abort');
   });
 
-  it('stops climbing as soon as a step helped', () => {
+  it('stops as soon as a measure helps', () => {
     const compressed = run({ ...HOPELESS, codecGain: 3 });
     assert.equal(compressed.decision.action, 'stopAndCopy');
     assert.deepEqual(compressed.helps, [{ type: 'compress' }]);
@@ -243,7 +243,7 @@ describe('the convergence ladder', () => {
     assert.ok(slowed.helps.length < 6, 'not to its end');
   });
 
-  it('leaves the guest its speed and its downtime unless the operator gave leave', () => {
+  it('neither throttles the VM nor raises the downtime limit unless the operator allowed it', () => {
     const { decision, helps, ladder } = run(HOPELESS);
     assert.equal(decision.action, 'abort');
     assert.deepEqual(
@@ -254,12 +254,12 @@ describe('the convergence ladder', () => {
     assert.match(ladder.steps.join('\n'), /compress more: not possible, not here/);
   });
 
-  it('asks no second time to slow down a guest that cannot be', () => {
+  it('does not retry throttling a VM that cannot be throttled', () => {
     const { helps } = run({ ...HOPELESS, canThrottle: false, throttlePercentMax: 99 });
     assert.equal(helps.filter(({ type }) => type === 'throttle').length, 1);
   });
 
-  it('raises the downtime to what the low point needs, and not to all that is allowed', () => {
+  it('raises the downtime limit only to what the smallest remainder needs, not to the ceiling', () => {
     const found = run({
       ...HOPELESS,
       dirtyBytesPerSec: [1000 * MB],
@@ -272,7 +272,7 @@ describe('the convergence ladder', () => {
   });
 });
 
-describe('a source on the ladder', () => {
+describe('a source that escalates convergence measures', () => {
   const stuck: RoundReport = {
     sentPages: 25_600,
     remainingBytes: 100 * 2 ** 20,
@@ -282,7 +282,7 @@ describe('a source on the ladder', () => {
   const world = (options: Partial<WorldOptions>): MigrationWorld =>
     new MigrationWorld({ verify: 'off', pageCount: 1_000, roundReport: () => stuck, ...options });
 
-  it('gives up with the guest running where it was', () => {
+  it('aborts with the VM still running on the source', () => {
     const moved = world({ helped: () => UNSUPPORTED });
     while (moved.advance(0));
     assert.equal(moved.settledBy, 'stayed');
@@ -291,7 +291,7 @@ describe('a source on the ladder', () => {
     assert.deepEqual(moved.guest.copies, { source: 'running', destination: 'absent' });
   });
 
-  it('goes on once a step helped, and keeps what it tried', () => {
+  it('continues once a measure helps, and records the measures that it tried', () => {
     let slowed = false;
     const moved = world({
       roundReport: () => (slowed ? { ...stuck, remainingBytes: 4096 } : stuck),
@@ -306,7 +306,7 @@ describe('a source on the ladder', () => {
     assert.equal(moved.source.ladderSteps.at(-1), 'throttle the vCPUs by 25 %');
   });
 
-  it('is cancelled, and cut, while it waits for a step', () => {
+  it('handles a cancel and a link failure while it waits for a measure to apply', () => {
     for (const fault of ['cancel', 'cut'] as const) {
       const moved = world({});
       while (!moved.source.reason.startsWith('compress more: ')) assert.ok(moved.advance(0));

@@ -81,7 +81,7 @@ function firsts(count: number): number[] {
 const guestKinds = fc.constantFrom<GuestKind>('memory', 'qemu');
 const verifyModes = fc.constantFrom<VerifyMode>('after', 'strict', 'off');
 
-describe('ownership of a moving guest', () => {
+describe('a migrating VM', () => {
   for (const verify of ['after', 'strict', 'off'] as const) {
     it(`moves to the destination when nothing fails, verify ${verify}`, () => {
       const world = run(verify, []);
@@ -102,7 +102,7 @@ describe('ownership of a moving guest', () => {
       'cancel',
       'noQuorum',
     ] as const) {
-      it(`runs in exactly one place after ${fault} at any step, verify ${verify}`, () => {
+      it(`runs on exactly one host after ${fault} at any step, verify ${verify}`, () => {
         let count = 0;
         for (; ; count += 1) {
           const world = run(
@@ -119,7 +119,7 @@ describe('ownership of a moving guest', () => {
     }
   }
 
-  it('stays still at the destination when it stood still at its source, whatever fails', () => {
+  it('stays paused at the destination if it was paused at the source, under any fault', () => {
     fc.assert(
       fc.property(steps(), (script) => {
         const world = run('off', script, { guestKind: 'qemu', staysPaused: true });
@@ -131,7 +131,7 @@ describe('ownership of a moving guest', () => {
     );
   });
 
-  it('runs in at most one place under any interleaving of faults, and in one when all heals', () => {
+  it('runs on at most one host under any interleaving of faults, and on exactly one after recovery', () => {
     fc.assert(
       fc.property(verifyModes, guestKinds, steps(), (verify, guestKind, script) => {
         const world = run(verify, script, { guestKind });
@@ -142,7 +142,7 @@ describe('ownership of a moving guest', () => {
     );
   });
 
-  it('runs in at most one place when an operator claims it, here or for a third host', () => {
+  it('runs on at most one host when an operator claims it, also for a third host', () => {
     fc.assert(
       fc.property(verifyModes, steps('claim', 'claimElsewhere'), (verify, script) => {
         const world = run(verify, script);
@@ -153,7 +153,7 @@ describe('ownership of a moving guest', () => {
     );
   });
 
-  it('refuses to move without a majority, and leaves nothing behind when there is one again', () => {
+  it('does not migrate without a quorum, and leaves no stale state once the quorum returns', () => {
     const world = run('after', ['noQuorum']);
     while (world.advance(0));
     world.fireTimers();
@@ -167,7 +167,7 @@ describe('ownership of a moving guest', () => {
     assert.equal(world.guest.copies.source, 'running');
   });
 
-  it('stays stopped at the source for as long as the group has no majority', () => {
+  it('stays frozen at the source for as long as the cluster has no quorum', () => {
     const world = run('after', []);
     while (!world.fencedWasSent) assert.ok(world.advance(0), 'the migration gets to its fence');
     world.inject('noQuorum');
@@ -187,7 +187,7 @@ describe('ownership of a moving guest', () => {
     assert.equal(world.guest.copies.source, 'running', 'the abort does, once it is applied');
   });
 
-  it('begins no comparison with a destination that restarted after the commit', () => {
+  it('is not verified against a destination that restarted after the commit', () => {
     const world = run('after', []);
     while (world.log.settled?.owner !== 'b') assert.ok(world.advance(0), 'it gets to its commit');
     world.inject('crashDestination');
@@ -197,7 +197,7 @@ describe('ownership of a moving guest', () => {
     assert.equal(world.guest.copies.source, 'killed');
   });
 
-  it('keeps its frozen copy until the destination runs the guest, for an operator to claim', () => {
+  it('keeps its frozen source copy for an operator to claim until the destination runs it', () => {
     const world = run('after', []);
     const commits = (): boolean => world.log.settled?.owner === 'b';
     while (!commits()) assert.ok(world.advance(0), 'the migration gets to its commit');
@@ -218,7 +218,7 @@ describe('ownership of a moving guest', () => {
   });
 });
 
-describe('a planted bug of ownership is caught', () => {
+describe('the ownership checker catches the planted bug', () => {
   function isCaught(plant: Partial<WorldOptions>, violation: RegExp): void {
     assert.throws(
       () => {
@@ -235,7 +235,7 @@ describe('a planted bug of ownership is caught', () => {
     );
   }
 
-  it('of a source that resumes by time-out', () => {
+  it('of a source that resumes the VM on a timeout', () => {
     const tamper = (effect: SourceEffect, world: MigrationWorld): readonly SourceEffect[] =>
       effect.type === 'propose' &&
       effect.token === 'abort' &&
@@ -257,7 +257,7 @@ describe('a planted bug of ownership is caught', () => {
     );
   });
 
-  it('of a source that takes an old state under an old epoch for the abort', () => {
+  it('of a source that mistakes stale state from an old epoch for an abort', () => {
     const tamperInput = (input: SourceInput): SourceInput => {
       if (input.type !== 'applied' || input.vm === null) return input;
       const { vm } = input;
@@ -267,7 +267,7 @@ describe('a planted bug of ownership is caught', () => {
     isCaught({ tamperInput }, /the guest runs on both hosts/);
   });
 
-  it('of a fence that is not durable', () => {
+  it('of a freeze that is not durable', () => {
     const tamper = (effect: SourceEffect): readonly SourceEffect[] =>
       effect.type === 'persist' && effect.token === 'fence'
         ? [{ type: 'forget', token: 'fence', key: effect.key }]
@@ -275,7 +275,7 @@ describe('a planted bug of ownership is caught', () => {
     isCaught({ tamper }, /fenced overtook its record|the guest runs on both hosts/);
   });
 
-  it('of a source that sends fenced before its record is durable', () => {
+  it('of a source that reports the VM frozen before its record is durable', () => {
     const tamper = (effect: SourceEffect): readonly SourceEffect[] => {
       if (effect.type !== 'persist' || effect.token !== 'fence') return [effect];
       return [{ type: 'send', after: 'fence', message: FENCED }, effect];

@@ -56,8 +56,8 @@ function failAtEachStep(fault: Fault, judge: (world: MigrationWorld, story: stri
   assert.ok(count > 25, `a migration has steps to fail at, saw ${count}`);
 }
 
-describe('a guest that does not converge and may be moved by post-copy', () => {
-  it('is moved by it, in this order: stopped, noted, committed, run, given the rest, released', () => {
+describe('a non-converging VM with post-copy allowed', () => {
+  it('migrates in this order: pause, record, commit, resume, send the remaining pages, destroy the source', () => {
     const world = newWorld();
     while (world.advance(0));
     check(world);
@@ -77,7 +77,7 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
     );
   });
 
-  it('leaves nobody waiting for a comparison that cannot be, whatever was asked', () => {
+  it('does not wait for a memory verification that is impossible, even if one was requested', () => {
     const world = newWorld({ verify: 'after' });
     while (world.advance(0));
     check(world);
@@ -93,7 +93,7 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
     assert.ok(effects.some(({ type }) => type === 'discard'));
   });
 
-  it('is not, where nobody allowed it', () => {
+  it('stays on the source with a non-convergence error once post-copy is disallowed', () => {
     const stalled = { sentPages: 100, remainingBytes: 2 ** 40, elapsedUs: 1000, stopped: false };
     const world = newWorld({ postcopy: false, roundReport: () => stalled });
     while (world.advance(0));
@@ -103,7 +103,7 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
   });
 
   for (const fault of ['linkDown', 'cancel', 'noQuorum', 'timer'] as const) {
-    it(`runs in exactly one place, whole, after ${fault} at any step`, () =>
+    it(`runs on exactly one host with all its memory after ${fault} at any step`, () =>
       failAtEachStep(fault, (world, story) => {
         assert.ok(world.isSettled, story);
         assert.equal(world.guest.runningCount, 1, story);
@@ -114,7 +114,7 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
   }
 
   for (const fault of ['crashSource', 'crashDestination'] as const) {
-    it(`never runs twice, and its only memory is kept, after ${fault} at any step`, () =>
+    it(`never runs on two hosts, and keeps the only copy of its memory, after ${fault} at any step`, () =>
       failAtEachStep(fault, (world, story) => {
         // The guest may end up split across both hosts only if the commit happened before all its
         // memory arrived.
@@ -125,7 +125,7 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
       }));
   }
 
-  it('names the way out if the destination failed before the source saw the commit', () => {
+  it('reports how to recover if the destination failed before the source saw the commit', () => {
     const world = newWorld();
     while (world.source.phase !== 'fenced') world.advance(0);
     const { source, terms } = world;
@@ -143,7 +143,7 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
     assert.match(source.reason, /dwcp vm claim/);
   });
 
-  it('never runs twice under any interleaving of faults and of operators', () => {
+  it('never runs on two hosts under any interleaving of faults and operator actions', () => {
     const fault = fc.constantFrom<Fault>(...FAULTS, 'claim', 'claimElsewhere');
     const step = fc.oneof({ weight: 14, arbitrary: fc.nat(7) }, { weight: 2, arbitrary: fault });
     fc.assert(
@@ -162,20 +162,20 @@ describe('a guest that does not converge and may be moved by post-copy', () => {
   });
 });
 
-describe('what would break post-copy is caught', () => {
+describe('the post-copy checker catches', () => {
   const caught = (tamper: NonNullable<WorldOptions['tamper']>, violation: RegExp): void => {
     const world = newWorld({ tamper });
     while (world.advance(0));
     assert.match(world.guest.violations.join('; '), violation);
   };
 
-  it('a source that starts it before the commit', () => {
+  it('a source that starts post-copy before the commit', () => {
     caught((effect): readonly SourceEffect[] => {
       return effect.type === 'stopForPostcopy' ? [effect, { type: 'postcopy' }] : [effect];
     }, /it ran before the commit/);
   });
 
-  it('a source that is released before the last page', () => {
+  it('a source VM that is destroyed before the last page is sent', () => {
     caught((effect, world): readonly SourceEffect[] => {
       const isEarly = effect.type === 'decided' && world.source.phase === 'switching';
       return isEarly ? [effect, { type: 'destroySource' }] : [effect];

@@ -17,8 +17,8 @@ function assertMovedAfter(restarts: number, world: MigrationWorld): void {
   assert.equal(world.source.restarts, restarts, world.trace.join('\n'));
 }
 
-describe('an agent that dies in the middle of the rounds', () => {
-  it('is found by the other one at the destination, which says what it holds', () => {
+describe('after an agent crashes during pre-copy', () => {
+  it('the source reattaches to the restarted destination, which reports the pages that it has', () => {
     const world = worldIn('precopy');
     world.inject('crashDestination');
     while (world.advance(0));
@@ -33,7 +33,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     );
   });
 
-  it('goes on at the source with what an earlier process began', () => {
+  it('a restarted source continues the migration that its previous process began', () => {
     const world = worldIn('precopy', 1);
     world.inject('crashSource');
     while (world.advance(0));
@@ -43,7 +43,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     assertMovedAfter(1, world);
   });
 
-  it('compares all of the memory at the end, wherever it died', () => {
+  it('all memory is compared at the end, wherever the crash happened', () => {
     for (const crash of ['crashSource', 'crashDestination'] as const) {
       const world = worldIn('precopy', 0, 'after');
       world.inject(crash);
@@ -54,7 +54,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     }
   });
 
-  it('may be both of them, and again while they compare', () => {
+  it('the migration survives crashes of both agents, and another crash while they compare pages', () => {
     const world = worldIn('precopy', 1);
     world.inject('crashSource');
     world.inject('crashDestination');
@@ -66,7 +66,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     assertMovedAfter(2, world);
   });
 
-  it('loses only what was asked when the link breaks while they compare', () => {
+  it('a link failure while pages are compared loses only the pending requests, and the migration completes', () => {
     const world = worldIn('precopy');
     world.inject('crashDestination');
     world.linkUp();
@@ -78,7 +78,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     assertMovedAfter(1, world);
   });
 
-  it('wakes a guest that stood still, once the log said that it is its own', () => {
+  it('a paused VM is resumed once the log confirms that this host owns it', () => {
     const world = worldIn('awaitLoaded');
     assert.equal(world.guest.copies.source, 'stopped');
     world.inject('crashSource');
@@ -89,7 +89,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     assertMovedAfter(1, world);
   });
 
-  it('does not go on where the guest stands still: the destination’s agent is not waited for', () => {
+  it('the migration aborts without waiting for the destination agent if the VM is already paused', () => {
     const world = worldIn('awaitLoaded');
     world.inject('crashDestination');
     world.linkUp();
@@ -98,7 +98,7 @@ describe('an agent that dies in the middle of the rounds', () => {
     assert.equal(world.guest.runningCount, 1);
   });
 
-  it('is not waited for longer than a link', () => {
+  it('the agent is awaited no longer than a broken link would be', () => {
     const world = worldIn('precopy');
     world.inject('crashDestination');
     for (let turn = 0; turn < 3; turn += 1) {

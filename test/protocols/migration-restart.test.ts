@@ -52,8 +52,8 @@ function assertMovedIn(attempts: number, world: MigrationWorld): void {
   assert.equal(world.source.comparedPages, PAGES, 'all of it is compared');
 }
 
-describe('a QEMU whose agent dies in the middle of the rounds', () => {
-  it('is not taken to have written all because the stream before had ended', () => {
+describe('a QEMU VM whose agent crashes during pre-copy', () => {
+  it('is not considered fully sent just because the previous stream had ended', () => {
     const world = worldIn('precopy', 'off');
     // QEMU had already paused the guest by itself.
     world.stepSource({ type: 'written' });
@@ -64,7 +64,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assert.deepEqual(world.guest.violations, [], world.trace.join('\n'));
   });
 
-  it('is moved by the next agent of its source, in whatever phase it was before its fence', () => {
+  it('is migrated by the restarted source agent, from any phase before the freeze', () => {
     for (const phase of ['precopy', 'stopAndCopy', 'awaitLoaded', 'fencing']) {
       const world = worldIn(phase);
       world.inject('crashSource');
@@ -76,7 +76,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     }
   });
 
-  it('is waited for at the source, and taken again by the next agent of its destination', () => {
+  it('waits at the source, and is received again by the restarted destination agent', () => {
     const world = worldIn('precopy');
     world.inject('crashDestination');
     while (world.advance(0));
@@ -88,7 +88,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assert.equal(world.source.restarts, 1);
   });
 
-  it('is moved when both agents died, and when the link breaks while room is made again', () => {
+  it('is migrated after both agents crash, and if the link fails while the destination prepares again', () => {
     const world = worldIn('precopy');
     world.inject('crashSource');
     world.inject('crashDestination');
@@ -101,7 +101,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assertMovedIn(3, world);
   });
 
-  it('is given up where only the destination QEMU died, and its source lost nothing while the link was down', () => {
+  it('has its migration aborted if only the destination QEMU died and the source lost nothing during the outage', () => {
     const step = receiving();
     step({ type: 'linkDown', error: LOST });
     assert.deepEqual(step({ type: 'incomingFailed', error: LOST }), ['discard']);
@@ -111,7 +111,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assert.ok(said.includes('migrationFailed'), `${said}`);
   });
 
-  it('gets one answer to each question, so that no stream goes to a destination QEMU that is on its way out', () => {
+  it('gets one reply per prepare request, so no stream goes to a destination QEMU that is being discarded', () => {
     const step = receiving();
     const asks = { type: 'message', message: { type: 'prepareRequest', terms: TERMS } } as const;
     step({ type: 'linkDown', error: LOST });
@@ -128,7 +128,7 @@ describe('a QEMU whose agent dies in the middle of the rounds', () => {
     assert.deepEqual(step(READY), ['prepareReply']);
   });
 
-  it('is not waited for once it stands still, nor longer than a link', () => {
+  it('does not wait for the agent once it is paused, nor for longer than for a broken link', () => {
     const standing = worldIn('awaitLoaded');
     standing.inject('crashDestination');
     standing.linkUp();
@@ -166,7 +166,7 @@ describe('a destination whose VM fails to resume', () => {
   });
 });
 
-describe('a copy that starts over', () => {
+describe('a memory copy that restarts from the beginning', () => {
   /** The transfer ids at which the destination listens, and to which its reply sends the source. */
   function secondAttempt(terms: MigrationTerms) {
     const begin = { type: 'asked', terms } as const;
@@ -183,7 +183,7 @@ describe('a copy that starts over', () => {
     return { listensAt: prepare.terms.transferId, sendsTo };
   }
 
-  it('gets a transfer id that no chunk of the abandoned copy bears', () => {
+  it('gets a transfer id that no chunk of the abandoned copy has', () => {
     const { listensAt, sendsTo } = secondAttempt({ ...TERMS, digestKey: '00'.repeat(32) });
     assert.equal(sendsTo, listensAt);
     assert.notEqual(listensAt, TERMS.transferId);

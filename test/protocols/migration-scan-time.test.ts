@@ -28,22 +28,22 @@ function ending(scanMs: number, sendingMs: number) {
   }
 }
 
-test('a predicted downtime includes the scan', () => {
+test('the predicted downtime includes the time of the final memory scan', () => {
   assert.equal(new ConvergenceLadder(LIMITS).predict(roundOf(1, 120, 50)).predictedDowntimeMs, 170);
   assert.deepEqual(ending(120, 50), ['stopAndCopy']);
 });
 
-test('a scan that alone exceeds the limit is added to it at once, and the result says so', () => {
+test('a scan time that alone exceeds the downtime limit is added to the limit at once, and is reported', () => {
   const step = 'the last dirty page scan adds 900 ms to the downtime limit of 300 ms';
   assert.deepEqual(ending(900, 50), ['stopAndCopy', step]);
 });
 
-test('a shorter scan is added only after every other measure', () => {
+test('a shorter scan time is added to the downtime limit only after every other convergence measure', () => {
   const step = 'the last dirty page scan adds 200 ms to the downtime limit of 300 ms';
   assert.deepEqual(ending(200, 200), ['stopAndCopy', 'compress more', 'more streams', step]);
 });
 
-test('a scan does not excuse dirty pages that exceed the limit by themselves', () => {
+test('scan time does not raise the limit if the dirty pages alone exceed the downtime limit', () => {
   for (const scanMs of [200, 900]) {
     assert.deepEqual(ending(scanMs, 400), ['abort', 'compress more', 'more streams']);
   }

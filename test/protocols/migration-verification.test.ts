@@ -70,12 +70,12 @@ function verified(dataPages: number, damagedPage: number, isOlder = false): read
   return blocks;
 }
 
-test('holes take few blocks, and a difference is found in the data, beside a hole and inside one', () => {
+test('sparse memory needs few digest blocks, and a difference is found in data, next to a hole and inside one', () => {
   for (const page of [0, 99_999, 100_000, 500_000, PAGES - 1])
     assert.ok(verified(100_000, page).length <= 21);
 });
 
-test('an older destination gets a digest for each page, in the blocks that it knows', () => {
+test('a destination of an older release gets one digest per page, in the block layout that it supports', () => {
   const blocks = verified(100_000, 500_000, true);
   assert.equal(blocks.length, Math.ceil(PAGES / DIGEST_BLOCK_PAGES));
   for (const block of blocks)
@@ -83,7 +83,7 @@ test('an older destination gets a digest for each page, in the blocks that it kn
   assert.ok(blocks.every((block) => block.length === 1));
 });
 
-test('a memory that can be read only in part is not verified', () => {
+test('memory that is only partly readable is not reported as verified', () => {
   const notes: string[] = [];
   const world = new MigrationWorld({
     verify: 'after',

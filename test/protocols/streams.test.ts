@@ -94,7 +94,7 @@ test('a stream opens once and succeeds at both ends, whichever messages are lost
   fc.assert(property);
 });
 
-test('no message of a peer makes an unended stream succeed, or fails an assertion', () => {
+test('no peer message makes an unfinished stream succeed, or triggers an assertion failure', () => {
   const property = fc.property(fc.array(messages), (heard) => {
     const host = new Host('a', 'b');
     host.step({ ...OPEN, end: { ...WRITER, id: 1 } });
@@ -106,7 +106,7 @@ test('no message of a peer makes an unended stream succeed, or fails an assertio
   fc.assert(property);
 });
 
-test('a stream waits for its first link briefly, and for a broken one through the grace', () => {
+test('a stream waits briefly for its first link, and for the grace period after a link failure', () => {
   for (const [wasUp, seconds] of [
     [false, 10],
     [true, 60],
@@ -147,7 +147,7 @@ test('incoming streams are limited for each peer and for the host', () => {
   assert.equal(last?.type === 'failed' && last.failure.code, 'ERR_DWCP_LIMIT');
 });
 
-test('a message survives the wire, and a damaged one is valid or dropped', () => {
+test('a stream message round-trips through its encoding, and a corrupted one is valid or dropped', () => {
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 });
   const property = fc.property(messages, damage, fc.uint8Array(), (message, changes, tail) => {
     const bytes = Uint8Array.from(encodeStreamMessage(message));
@@ -164,7 +164,7 @@ test('a message survives the wire, and a damaged one is valid or dropped', () =>
   fc.assert(property, { numRuns: 500 });
 });
 
-test('a stream stops waiting for a link once its peer turns out to be no member', () => {
+test('a stream stops waiting for a link once its peer turns out not to be a cluster member', () => {
   let isMember = true;
   const options = { self: 'a', graceMs: 60_000, hasHandler: () => true, isMember: () => isMember };
   const core = new StreamsCore(options);
@@ -189,7 +189,7 @@ test("a peer's header that is too large, too deep or no JSON never reaches a han
   }
 });
 
-test('a release without headers finds no handler for a stream with one, and the writer says why', () => {
+test('a stream with a header finds no handler on a release without headers, and the writer reports why', () => {
   const host = new Host('a', 'b');
   host.step({ ...OPEN, header: '1' });
   const sent = dwcp.StreamMessage.decode(encodeStreamMessage(host.outbox[0] as StreamMessage));

@@ -48,7 +48,7 @@ for (const { args, size } of RELEASES) {
   const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
   for (const { memory, backend, dataPath } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
-      test(`QEMU ${version}, ${memory} memory, ${mode}: the stop is within the downtime`, async (t) => {
+      test(`QEMU ${version}, ${memory} memory, ${mode}: the downtime is within the limit`, async (t) => {
         const { receipt, longestGapMs } = await move(qemu, backend, size, mode);
         const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
         t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);

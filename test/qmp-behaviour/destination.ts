@@ -8,7 +8,7 @@ const LOADED = ['setup', 'active', 'completed'];
 const STAYING = { ...SLOW, incoming: { 'exit-on-error': false } };
 
 export function destinationBehaviour(open: OpenFixture): void {
-  test('a waiting QEMU takes one stream, and sends none', async (t) => {
+  test('a QEMU waiting for an incoming migration accepts one stream, and cannot start an outgoing one', async (t) => {
     const { destination } = await Migration.prepare(open(t));
     assert.equal(await destination.runState(), 'inmigrate');
     assert.equal((await destination.migration()).status, 'setup');
@@ -25,7 +25,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.deepEqual(destination.events, [...LOADED, 'RESUME']);
   });
 
-  test('after its arrival a VM can leave, and the status is then the outgoing one', async (t) => {
+  test('a migrated VM can migrate again, and the status then describes the outgoing migration', async (t) => {
     const { destination } = await (await migrate(open(t))).loaded();
     await destination.ask('cont');
     await destination.ask('migrate', { uri: `unix:${destination.fixture.newPath()}` });
@@ -43,7 +43,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.deepEqual(destination.events, ['setup', 'active', 'RESUME', 'completed']);
   });
 
-  test('a stop takes an early cont back', async (t) => {
+  test('a stop cancels an early cont', async (t) => {
     const migration = await Migration.prepare(open(t));
     await migration.destination.ask('cont');
     await migration.destination.ask('stop');
@@ -70,7 +70,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.match(destination.process.lastOutput(), /load of migration failed/);
   });
 
-  test('without exit-on-error it stays, tells why, and never runs', async (t) => {
+  test('without exit-on-error a failed destination stays alive, reports the error, and never runs the VM', async (t) => {
     const migration = await migrate(open(t), STAYING);
     const { destination } = migration;
     migration.cut();
@@ -80,14 +80,14 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.equal(await destination.runState(), 'inmigrate');
   });
 
-  test('a stream that differs in x-ignore-shared is refused without a word to the source', async (t) => {
+  test('a stream with a mismatched x-ignore-shared is refused without notifying the source', async (t) => {
     const migration = await migrate(open(t), { ...STAYING, destination: ['x-ignore-shared'] });
     await migration.destination.hears('failed');
     assert.equal(await migration.destination.runState(), 'inmigrate');
     assert.equal(migration.returned, null);
   });
 
-  test('a later refusal sends an error in SHUT, which fails the source', async (t) => {
+  test('a destination that fails later in the stream sends an error in SHUT, which fails the source', async (t) => {
     const migration = await migrate(open(t), { ...STAYING, source: ['postcopy-ram'] });
     await migration.destination.hears('failed');
     await migration.source.hears('failed');

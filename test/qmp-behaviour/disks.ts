@@ -8,7 +8,7 @@ import { migrate } from './migration.ts';
 const vm = { hasDisk: true };
 
 export function diskBehaviour(open: OpenFixture): void {
-  test('a destination that has loaded leaves the disk to a source that resumes', async (t) => {
+  test('a destination that has loaded does not lock the disk, so the source can resume', async (t) => {
     const { source, destination } = await (await migrate(open(t), { vm })).loaded();
     await source.ask('migrate_cancel');
     await source.hears('RESUME');
@@ -18,7 +18,7 @@ export function diskBehaviour(open: OpenFixture): void {
     await destination.ask('cont');
   });
 
-  test('a frozen source has given up its disk, and cannot take it back from a destination', async (t) => {
+  test('a frozen source has released its disk lock, and cannot reacquire it from the destination', async (t) => {
     const migration = await (await migrate(open(t), { vm })).loaded();
     const { source, destination } = migration;
     migration.passShut();
@@ -31,7 +31,7 @@ export function diskBehaviour(open: OpenFixture): void {
     await source.ask('cont');
   });
 
-  test('a transaction may be empty, and a bitmap has one name', async (t) => {
+  test('a transaction may be empty, and bitmap names must be unique', async (t) => {
     const qemu = await boot(open(t), vm);
     await qemu.ask('transaction', { actions: [] });
     const bitmap = { node: await topNode(qemu), name: 'a' };
@@ -52,7 +52,7 @@ export function diskBehaviour(open: OpenFixture): void {
     await qemu.ask('block-dirty-bitmap-remove', bitmap);
   });
 
-  test('there is one NBD server, and an exported bitmap is disabled and busy', async (t) => {
+  test('only one NBD server can run, and an exported bitmap is disabled and busy', async (t) => {
     const qemu = await boot(open(t), vm);
     const node = await topNode(qemu);
     const bitmap = { node, name: 'a' };

@@ -38,7 +38,7 @@ class FaultyRun {
   }
 }
 
-test('a silent QEMU lets a command time out, and runs it afterwards', async () => {
+test('a command to an unresponsive QEMU times out, and still runs afterwards', async () => {
   const run = new FaultyRun('silence');
   const qemu = await boot(run.fixture);
   await assert.rejects(run.provoke(qemu, 'system_reset'), { code: 'ERR_DWCP_TIMEOUT' });
@@ -46,7 +46,7 @@ test('a silent QEMU lets a command time out, and runs it afterwards', async () =
   await run.fixture.until(() => qemu.events.length > resets, 'the command is lost');
 });
 
-test('a late answer does not delay the event before it', async () => {
+test('a delayed reply does not delay the event that precedes it', async () => {
   const run = new FaultyRun('lateAnswer');
   const { world } = run.fixture;
   const qemu = await boot(run.fixture);
@@ -58,7 +58,7 @@ test('a late answer does not delay the event before it', async () => {
   assert.ok(world.nowUs - eventUs > 3_000);
 });
 
-test('a destination that a fault kills is noted as the possible loss of its VM', async () => {
+test('a destination killed by an injected fault is recorded as a possible loss of its VM', async () => {
   const run = new FaultyRun('destinationDeath');
   const { destination } = await Migration.prepare(run.fixture);
   await run.provoke(destination, 'announce-self').catch(() => {});
@@ -66,7 +66,7 @@ test('a destination that a fault kills is noted as the possible loss of its VM',
   assert.match(run.fixture.guests.world.log.vm('vm').lostBecause ?? '', /a fault killed/);
 });
 
-test('an operator pauses a VM and resumes it later', async () => {
+test('a simulated operator pauses a VM and resumes it later', async () => {
   const run = new FaultyRun('operatorPause');
   const { source } = await migrate(run.fixture, SLOW);
   const history = run.fixture.guests.world.log.vm('vm');
@@ -98,7 +98,7 @@ async function inPostcopy(fixture: ModelFixture): Promise<Migration> {
   return migration;
 }
 
-test('in post-copy the guest works while its pages come, and hangs when they stop', async () => {
+test('in post-copy the guest runs while its pages arrive, and hangs when they stop', async () => {
   const fixture = new ModelFixture();
   const migration = await inPostcopy(fixture);
   const [source, destination] = fixture.qemus as [SimQemu, SimQemu];
@@ -113,7 +113,7 @@ test('in post-copy the guest works while its pages come, and hangs when they sto
   assert.equal(new GuestWrites(fixture.guests.world.log).look(), null);
 });
 
-test('a page that post-copy brings with another content is found', async () => {
+test('the model detects a page that post-copy delivers with the wrong content', async () => {
   const fixture = new ModelFixture();
   await inPostcopy(fixture);
   const [, destination] = fixture.qemus as [SimQemu, SimQemu];

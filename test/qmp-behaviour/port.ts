@@ -18,7 +18,7 @@ export function portBehaviour(open: OpenFixture): void {
     assert.deepEqual(qemu.events, expected);
   });
 
-  test('a frozen QEMU answers nothing, and runs the commands when it is thawed', async (t) => {
+  test('a suspended QEMU process replies to nothing, and runs the queued commands when it continues', async (t) => {
     const fixture = open(t);
     const [qemu, other] = [await boot(fixture), await launch(fixture)];
     await qemu.freeze();
@@ -40,7 +40,7 @@ export function portBehaviour(open: OpenFixture): void {
     assert.equal(await qemu.runState(), 'paused');
   });
 
-  test('the 65th waiting command is turned away', async (t) => {
+  test('the 65th queued command is rejected', async (t) => {
     const qemu = await boot(open(t));
     await qemu.freeze();
     const waiting = Array.from({ length: 64 }, () => qemu.send('query-status'));
@@ -61,7 +61,7 @@ export function portBehaviour(open: OpenFixture): void {
     await assert.rejects(first.ask('cont'), { code: 'ERR_DWCP_CLOSED' });
   });
 
-  test('events are lost while nobody is connected', async (t) => {
+  test('events are lost while no client is connected', async (t) => {
     const migration = await migrate(open(t), { source: ['switchover-ack'] });
     const { source, destination } = migration;
     destination.process.detach();
@@ -73,7 +73,7 @@ export function portBehaviour(open: OpenFixture): void {
     assert.deepEqual(next.events, []);
   });
 
-  test('the pause cause outlives the agent, and is "stopped" until one is noted', async (t) => {
+  test('the pause cause survives an agent restart, and is "stopped" until one is recorded', async (t) => {
     const qemu = await launch(open(t));
     assert.equal(qemu.process.pauseCause(), 'stopped');
     qemu.process.notePauseCause('moving');
@@ -81,7 +81,7 @@ export function portBehaviour(open: OpenFixture): void {
     assert.equal(qemu.successor().process.pauseCause(), 'moving');
   });
 
-  test('a kill ends a frozen QEMU, fails its commands, and is reported once', async (t) => {
+  test('killing a suspended QEMU process ends it, fails its commands, and is reported once', async (t) => {
     const qemu = await boot(open(t));
     assert.equal(qemu.process.exitError(), null);
     await qemu.freeze();

@@ -91,7 +91,7 @@ export function postcopyBehaviour(open: OpenFixture): void {
     assert.deepEqual(destination.events, ['setup', 'active', 'postcopy-active', 'RESUME']);
   });
 
-  test('a paused VM whose remainder fits arrives by pre-copy, and stays paused', async (t) => {
+  test('a paused VM whose remaining memory fits the downtime limit migrates by pre-copy, and stays paused', async (t) => {
     const migration = await begin(t);
     if (migration === null) return;
     const { source, destination } = migration;

@@ -18,7 +18,7 @@ export function runStateBehaviour(open: OpenFixture): void {
     assert.deepEqual(qemu.events, ['RESUME', 'STOP', 'RESET']);
   });
 
-  test('a guest that obeys the power button ends its QEMU', async (t) => {
+  test('QEMU exits when the guest shuts down on the power button', async (t) => {
     const qemu = await boot(open(t));
     await pressUntilShutdown(qemu);
     await qemu.hasExited();
@@ -40,7 +40,7 @@ export function runStateBehaviour(open: OpenFixture): void {
     await qemu.refuses('cont', {}, /Resetting the Virtual Machine is required/);
   });
 
-  test('capabilities start off, and a refused change sets none', async (t) => {
+  test('migration capabilities default to off, and a rejected change sets none of them', async (t) => {
     const qemu = await launch(open(t));
     const enabled = async (): Promise<string[]> => {
       const all = await qemu.ask<{ capability: string; state: boolean }[]>(
@@ -56,7 +56,7 @@ export function runStateBehaviour(open: OpenFixture): void {
     assert.deepEqual(await enabled(), ['auto-converge', 'return-path', 'switchover-ack']);
   });
 
-  test('parameters have their defaults, and a refused change sets none', async (t) => {
+  test('migration parameters start at their defaults, and a rejected change sets none of them', async (t) => {
     const qemu = await launch(open(t));
     const set = 'migrate-set-parameters';
     await qemu.refuses(set, { 'max-bandwidth': 1, 'no-such': 1 }, /'no-such' is unexpected/);

@@ -8,7 +8,7 @@ import { Migration, migrate, SLOW } from './migration.ts';
 const SWITCHED = ['setup', 'active', 'STOP', 'device'];
 
 export function sourceBehaviour(open: OpenFixture): void {
-  test('QEMU switches over by itself, and completes only when it gets SHUT', async (t) => {
+  test('the source QEMU switches over on its own, and completes only when it receives SHUT on the return path', async (t) => {
     const migration = await (await migrate(open(t))).loaded();
     const { source } = migration;
     assert.equal(await source.runState(), 'finish-migrate');
@@ -26,7 +26,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     assert.deepEqual(source.events, [...SWITCHED, 'completed']);
   });
 
-  test('nothing in QEMU keeps a source from running beside its destination', async (t) => {
+  test('QEMU does not prevent a source VM from running at the same time as its destination', async (t) => {
     const migration = await (await migrate(open(t))).loaded();
     const { source, destination } = migration;
     migration.passShut();
@@ -40,14 +40,14 @@ export function sourceBehaviour(open: OpenFixture): void {
     );
   });
 
-  test('a source that loses its return path resumes its VM by itself', async (t) => {
+  test('a source QEMU that loses its return path resumes its VM on its own', async (t) => {
     const migration = await (await migrate(open(t))).loaded();
     migration.cut();
     await migration.source.hears('RESUME');
     assert.deepEqual(migration.source.events, [...SWITCHED, 'failed', 'RESUME']);
   });
 
-  test('a frozen source does so as soon as it is thawed', async (t) => {
+  test('a frozen source QEMU that lost its return path resumes its VM as soon as it is thawed', async (t) => {
     const migration = await (await migrate(open(t))).loaded();
     const { source, destination } = migration;
     await source.runState();
@@ -59,7 +59,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     await source.hears('RESUME');
   });
 
-  test('a stop after the switchover does not prevent that', async (t) => {
+  test('a stop command after the switchover does not prevent the source QEMU from resuming its VM', async (t) => {
     const migration = await (await migrate(open(t))).loaded();
     await migration.source.ask('stop');
     assert.equal(await migration.source.runState(), 'finish-migrate');
@@ -86,7 +86,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     assert.match(await endOfCancel(source), /cancelling RESUME cancelled$|failed RESUME$/);
   });
 
-  test('during a migration only parameters change, and a cancel leaves the VM alone', async (t) => {
+  test('during a migration only parameters can be changed, and a cancel does not affect the VM', async (t) => {
     const { source } = await migrate(open(t), SLOW);
     await source.refuses('migrate', { uri: 'unix:/none' }, /migration process in progress/);
     await source.refuses('migrate-set-capabilities', capabilities('xbzrle'), /in progress/);
@@ -101,7 +101,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     await source.enable('xbzrle');
   });
 
-  test('a stream that breaks in a pass fails the migration, and the VM runs on', async (t) => {
+  test('a stream that breaks during a pre-copy pass fails the migration, and the VM keeps running', async (t) => {
     const migration = await migrate(open(t), SLOW);
     const { source } = migration;
     migration.cut();
@@ -110,7 +110,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     assert.deepEqual(source.events, ['setup', 'active', 'failed']);
   });
 
-  test('migrate succeeds where nobody listens, and the failure is an event', async (t) => {
+  test('the migrate command succeeds although no destination listens, and the failure arrives as an event', async (t) => {
     const fixture = open(t);
     const source = await boot(fixture);
     await source.enable('events');
@@ -120,7 +120,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     assert.match((await source.migration())['error-desc'] ?? '', /Failed to connect/);
   });
 
-  test('without the capability "events" a migration has none', async (t) => {
+  test('without the capability "events" a migration emits no migration events', async (t) => {
     const fixture = open(t);
     const source = await boot(fixture);
     await source.ask('migrate', { uri: `unix:${fixture.newPath()}` });

@@ -13,7 +13,7 @@ import { sourceBehaviour } from './source.ts';
 import { switchoverBehaviour } from './switchover.ts';
 
 export function qmpBehaviour(open: OpenFixture): void {
-  describe('the port', () => portBehaviour(open));
+  describe('the QMP connection', () => portBehaviour(open));
   describe('run states and settings', () => runStateBehaviour(open));
   describe('the source', () => sourceBehaviour(open));
   describe('the switchover', () => switchoverBehaviour(open));

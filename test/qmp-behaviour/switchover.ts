@@ -41,7 +41,7 @@ export function switchoverBehaviour(open: OpenFixture): void {
     assert.deepEqual(source.events, [...WAITING, 'device', 'failed', 'RESUME']);
   });
 
-  test('without its switchover-ack QEMU makes passes until somebody pauses the VM', async (t) => {
+  test('without a switchover-ack QEMU repeats pre-copy passes until the VM is paused', async (t) => {
     const migration = await migrate(open(t), { source: ['switchover-ack'] });
     const { source } = migration;
     await source.fixture.until(() => source.passes.length > 5, 'no passes');
@@ -51,7 +51,7 @@ export function switchoverBehaviour(open: OpenFixture): void {
     assert.equal(await source.runState(), 'finish-migrate');
   });
 
-  test('a cont before the switchover undoes a stop, and QEMU then resumes by itself', async (t) => {
+  test('a cont before the switchover undoes a stop, so QEMU resumes the VM on its own after a failure', async (t) => {
     const migration = await migrate(open(t), SLOW);
     const { source } = migration;
     await source.ask('stop');
@@ -71,7 +71,7 @@ export function switchoverBehaviour(open: OpenFixture): void {
     ]);
   });
 
-  test('a destination with switchover-ack gives it at once', async (t) => {
+  test('a destination with the switchover-ack capability sends the acknowledgement immediately', async (t) => {
     const both = ['switchover-ack'];
     const migration = await (await migrate(open(t), { source: both, destination: both })).loaded();
     assert.deepEqual([...migration.returnedTypes].sort(), [2, 7]);

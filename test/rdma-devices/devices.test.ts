@@ -79,7 +79,7 @@ ip rule del pref 0 || true
 
 const cut = (cable: string) => shell(`ip link set ${cable}1 down`);
 
-test('what a device carried whose port goes down is sent over the streams that are left', {
+test("when an RDMA device's port goes down, its data in flight is resent over the remaining streams", {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -111,7 +111,7 @@ test('what a device carried whose port goes down is sent over the streams that a
   }
 });
 
-test('a path that goes while nothing is under way is missed at both ends, by queue pairs and sockets', {
+test('both ends detect the loss of an idle network path, on queue pairs and on sockets', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -135,7 +135,7 @@ test('a path that goes while nothing is under way is missed at both ends, by que
   }
 });
 
-test('what cards were writing from region to region when theirs was removed goes on over TCP', {
+test('a zero-copy transfer continues over TCP when its RDMA device is removed', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -166,7 +166,7 @@ test('what cards were writing from region to region when theirs was removed goes
   }
 });
 
-test('what a device carried that is removed goes on over TCP, with the reason, and by RDMA once there is another', {
+test('a transfer whose RDMA device is removed falls back to TCP, reports why, and returns to RDMA on a new device', {
   timeout,
   skip: NO_RDMA,
 }, async () => {

@@ -28,7 +28,7 @@ function pinnedBytes(): number {
   return Number(/^VmPin:\s+(\d+) kB/m.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]) * 1024;
 }
 
-test('random and zero pages go from region to region bit-exact, and nobody copies a byte', {
+test('random and zero pages arrive bit-exact by zero-copy RDMA, with no byte copied', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -60,7 +60,10 @@ test('random and zero pages go from region to region bit-exact, and nobody copie
   }
 });
 
-test('what is sealed goes through the ring', { timeout, skip: NO_RDMA }, async () => {
+test('encrypted chunks go through the ring buffer instead of zero-copy', {
+  timeout,
+  skip: NO_RDMA,
+}, async () => {
   const pair = await directPair({ keys: someKeys() });
   try {
     const transfer = DirectTransfer.open(pair, 4 * MIB);
@@ -74,7 +77,7 @@ test('what is sealed goes through the ring', { timeout, skip: NO_RDMA }, async (
   }
 });
 
-test('a region larger than what a process may pin goes zero-copy, and its holes stay holes', {
+test('a region larger than the pinned-memory limit is sent zero-copy, and its holes stay unallocated', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -106,7 +109,7 @@ test('a region larger than what a process may pin goes zero-copy, and its holes 
   }
 });
 
-test('nothing of the memory stays pinned once its chunks have arrived', {
+test('no memory stays pinned once its chunks have arrived', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -125,7 +128,7 @@ test('nothing of the memory stays pinned once its chunks have arrived', {
   }
 });
 
-test('what the destination may not pin goes through the ring, and the source says why', {
+test('memory that the destination cannot pin goes through the ring buffer, and the source reports why', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -164,7 +167,7 @@ test('what the destination may not pin goes through the ring, and the source say
   }
 });
 
-test('once it is revoked no card writes, and what is sent all the same is landed by us', {
+test('after the receiver revokes access the NIC writes nothing, and later pages arrive without zero-copy', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -188,7 +191,7 @@ test('once it is revoked no card writes, and what is sent all the same is landed
   }
 });
 
-test('pages that are written while they go are refused where they tore, and come again', {
+test('pages that are torn by a write during a zero-copy transfer are rejected and resent', {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -220,7 +223,7 @@ test('pages that are written while they go are refused where they tore, and come
   }
 });
 
-test('what a lost queue pair carried goes another way once the peer says that it is gone there', {
+test("a lost queue pair's chunks are resent on another stream once the peer confirms that its end is closed", {
   timeout,
   skip: NO_RDMA,
 }, async () => {
@@ -251,7 +254,7 @@ test('what a lost queue pair carried goes another way once the peer says that it
   }
 });
 
-test('while the destination stands still, what a lost queue pair carried goes nowhere: its card still writes', {
+test("a lost queue pair's chunks are not resent while the destination is stopped, as its NIC may still write", {
   timeout,
   skip: NO_RDMA,
 }, async () => {

@@ -16,7 +16,7 @@ import { step, stepUntil } from './steps.ts';
 const host = RDMA_ADDRESS ?? '';
 const PEER = fileURLToPath(new URL('./peer-end.js', import.meta.url));
 
-test('sealed chunks over queue pairs arrive bit-exact, and none of them in plain', {
+test('encrypted chunks arrive bit-exact over queue pairs, and none is sent in plaintext', {
   skip: NO_RDMA,
 }, async () => {
   const pair = await pairUp({ streams: 2, host, rdma: 'require', keys: someKeys() });
@@ -32,7 +32,7 @@ test('sealed chunks over queue pairs arrive bit-exact, and none of them in plain
   }
 });
 
-test('what was under way on a queue pair that ends is sent over the others, and over those that come later', {
+test('chunks in flight on a closed queue pair are resent over the remaining or later queue pairs', {
   skip: NO_RDMA,
 }, async () => {
   const pair = await pairUp({ streams: 2, host, rdma: 'require', chunkBytes: 65_536 });
@@ -94,7 +94,7 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
   }
 });
 
-test('sixty-four queue pairs of one link share what they pin, and all carry', {
+test('64 queue pairs of one link share their pinned memory, and all carry data', {
   skip: NO_RDMA,
 }, async () => {
   const pair = await pairUp({ streams: 64, host, rdma: 'require', chunkBytes: 16_384 });

@@ -39,7 +39,7 @@ async function report(guest: Guest): Promise<WorkloadReport> {
   return workload;
 }
 
-test('a guest that writes is moved from region to region, and runs on once no card can write any more', {
+test('a VM that writes to memory migrates by zero-copy RDMA, and resumes only when no NIC can write any more', {
   timeout,
   skip: NO_RDMA,
 }, async () => {

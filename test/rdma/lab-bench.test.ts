@@ -6,7 +6,7 @@ import { NO_RDMA } from './device.ts';
 
 const timeout = 240_000;
 
-test('the bench of queue pairs fills its document, and its counts hold', {
+test('the queue pair benchmark writes a complete result with consistent counts', {
   timeout,
   skip: NO_RDMA,
 }, async () => {

@@ -14,13 +14,15 @@ const run = promisify(execFile);
 const timeout = 120_000;
 const TURNS = '3';
 
-test('its port is active, with the largest MTU', { timeout }, async () => {
+test("the lab's RDMA device has an active port with the largest MTU", { timeout }, async () => {
   const { stdout } = await run('ibv_devinfo', ['-d', labDevice().name]);
   assert.match(stdout, /PORT_ACTIVE/);
   assert.match(stdout, /active_mtu:\s+4096/);
 });
 
-test('the connection manager joins two queue pairs that read and write', { timeout }, async () => {
+test('the RDMA connection manager connects two queue pairs, which can then read and write', {
+  timeout,
+}, async () => {
   const { address } = labDevice();
   const args = ['-a', address, '-C', TURNS];
   const server = spawn('rping', ['-s', ...args], { stdio: ['ignore', 'pipe', 'inherit'] });

@@ -24,37 +24,43 @@ const timeout = 120_000;
 
 dirtyTrackerConformance('soft-dirty');
 
-test('a kernel without PAGEMAP_SCAN says so, and its soft-dirty bits are taken', { timeout }, () =>
-  withTrackedGuest('soft-dirty', async ({ guest, region }) => {
-    assert.throws(() => probeWriteTracking('pagemap-scan'), { code: 'ERR_DWCP_NATIVE' });
-    probeWriteTracking('soft-dirty');
-    const { pid, address } = guest.process;
-    const chosen = createTracker({ backend: 'auto', pid, address: BigInt(address), region });
-    assert.equal(chosen.backend, 'soft-dirty');
-    assert.equal(bestTracking(), 'soft-dirty');
-    chosen.close();
-  }),
+test(
+  'a kernel without PAGEMAP_SCAN is detected, and dirty tracking uses soft-dirty bits',
+  { timeout },
+  () =>
+    withTrackedGuest('soft-dirty', async ({ guest, region }) => {
+      assert.throws(() => probeWriteTracking('pagemap-scan'), { code: 'ERR_DWCP_NATIVE' });
+      probeWriteTracking('soft-dirty');
+      const { pid, address } = guest.process;
+      const chosen = createTracker({ backend: 'auto', pid, address: BigInt(address), region });
+      assert.equal(chosen.backend, 'soft-dirty');
+      assert.equal(bestTracking(), 'soft-dirty');
+      chosen.close();
+    }),
 );
 
-test('a page that the guest has not mapped is found by what it holds', { timeout }, () =>
-  withTrackedGuest('soft-dirty', async ({ guest, region, tracker }) => {
-    await promised<void>((done) => guest.pause(done));
-    const pageCount = region.sizeBytes / region.pageBytes;
-    await scanned(tracker, createPageSet(pageCount));
-    const unmapped = unmappedPages(guest.process.pid, Number(guest.process.address), pageCount);
-    assert.ok(unmapped.length > 100, `${unmapped.length} pages have no bit`);
-    const before = digestPages(region, 0, pageCount);
-    // Write through our own mapping, which sets no soft-dirty bit in the guest's.
-    fillRegion(region, 1, 0);
-    const dirty = createPageSet(pageCount);
-    await scanned(tracker, dirty);
-    const changed = new Set(changedPages(before, digestPages(region, 0, pageCount)));
-    assert.deepEqual(
-      unmapped.filter((page) => !(changed.has(page) && dirty.has(page))),
-      [],
-    );
-    assert.equal((await scanned(tracker, createPageSet(pageCount))).dirtyPages, 0);
-  }),
+test(
+  "a changed page that the VM's process has not mapped is detected by its content",
+  { timeout },
+  () =>
+    withTrackedGuest('soft-dirty', async ({ guest, region, tracker }) => {
+      await promised<void>((done) => guest.pause(done));
+      const pageCount = region.sizeBytes / region.pageBytes;
+      await scanned(tracker, createPageSet(pageCount));
+      const unmapped = unmappedPages(guest.process.pid, Number(guest.process.address), pageCount);
+      assert.ok(unmapped.length > 100, `${unmapped.length} pages have no bit`);
+      const before = digestPages(region, 0, pageCount);
+      // Write through our own mapping, which sets no soft-dirty bit in the guest's.
+      fillRegion(region, 1, 0);
+      const dirty = createPageSet(pageCount);
+      await scanned(tracker, dirty);
+      const changed = new Set(changedPages(before, digestPages(region, 0, pageCount)));
+      assert.deepEqual(
+        unmapped.filter((page) => !(changed.has(page) && dirty.has(page))),
+        [],
+      );
+      assert.equal((await scanned(tracker, createPageSet(pageCount))).dirtyPages, 0);
+    }),
 );
 
 test('a scan leaves a stopped process stopped and a running one running', { timeout }, () =>

@@ -5,7 +5,7 @@ import { NO_RDMA, RDMA_ADDRESS } from './device.ts';
 
 const CHECK = 'build/rdma/verbs-check';
 
-test('queue pairs of two processes carry bytes both ways, and every failure ends as it should', {
+test('queue pairs of two processes carry bytes both ways, and each failure case has the expected result', {
   skip: NO_RDMA,
 }, () => {
   const { status, stdout, stderr } = spawnSync(CHECK, [RDMA_ADDRESS ?? '', '64'], {
@@ -31,7 +31,7 @@ test('queue pairs of two processes carry bytes both ways, and every failure ends
   console.log(stdout);
 });
 
-test('without an RDMA device the check says so and fails', {
+test('without an RDMA device the verbs check fails and reports the missing device', {
   skip: NO_RDMA === false && 'this host has an RDMA device',
 }, () => {
   const { status, stderr } = spawnSync(CHECK, [], { encoding: 'utf8', timeout: 60_000 });

@@ -19,13 +19,13 @@ function many(length: number, json: string): unknown[] {
   return Array.from({ length }, (_, at) => ({ ...ONE, name: `${at}`, json }));
 }
 
-it('uses a format that older releases refuse only if there are documents', () => {
+it('a backup uses the format that older releases reject only if it contains documents', () => {
   assert.equal(JSON.parse(encodeBackup(EMPTY)).format, 'dwcp backup 1');
   assert.equal(JSON.parse(fileOf([ONE])).format, 'dwcp backup 2');
   assert.deepEqual(decodeBackup(fileOf([ONE])), { ...EMPTY, documents: [ONE] });
 });
 
-it('refuses documents that no cluster can hold', () => {
+it('a backup with documents that no cluster could store is rejected', () => {
   const changes = [
     ...['', 'a/b', 'x'.repeat(64), 7].map((collection) => ({ collection })),
     ...['', '\ud800', 'é'.repeat(128), null].map((name) => ({ name })),
@@ -38,13 +38,13 @@ it('refuses documents that no cluster can hold', () => {
   }
 });
 
-it('refuses a file that is nested too deeply to compute its checksum', () => {
+it('a backup that is nested too deeply to compute its checksum is rejected', () => {
   const content = '['.repeat(100_000) + ']'.repeat(100_000);
   const text = `{"format":"dwcp backup 2","sha256":"","content":${content}}`;
   assert.throws(() => decodeBackup(text), CORRUPT);
 });
 
-it('reads any list of documents unchanged, or refuses it with a code', () => {
+it('any list of documents in a backup is read unchanged or rejected with an error code', () => {
   const field = (usual: fc.Arbitrary<string>) =>
     fc.oneof({ arbitrary: usual, weight: 8 }, { arbitrary: fc.jsonValue(), weight: 1 });
   const document = fc.record(

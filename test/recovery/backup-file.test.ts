@@ -17,7 +17,7 @@ const definition = { spec, images: null, autostart: true };
 const SAVED = { cluster: 'c', takenAtMs: 1, vms: [{ vm: 'vm1', definition, rules: NO_RULES }] };
 const TEXT = encodeBackup(SAVED);
 
-it('refuses a backup that is cut or changed anywhere', () => {
+it('a backup that is truncated or modified at any position is rejected', () => {
   assert.deepEqual(decodeBackup(TEXT), SAVED);
   const change = (at: number, insert: string, isCut: boolean): void => {
     const text = TEXT.slice(0, at) + insert + (isCut ? '' : TEXT.slice(at + 1));
@@ -28,7 +28,7 @@ it('refuses a backup that is cut or changed anywhere', () => {
   fc.assert(fc.property(fc.nat(TEXT.length), fc.string({ maxLength: 3 }), fc.boolean(), change));
 });
 
-it('names the disk that a VM has moved to, and its host', () => {
+it("a backup records the disk that a VM has migrated to, and that disk's host", () => {
   const machine = new OwnershipMachine();
   const entry = { vm: 'vm1', by: { type: 'registered' }, migration: null } as const;
   const run = (host: string, epoch: number, file: string): void => {
@@ -49,7 +49,7 @@ it('names the disk that a VM has moved to, and its host', () => {
   assert.match(saved.spec.kind === 'qemu' ? saved.spec.args.join() : '', /file=\/new\.raw/);
 });
 
-it('reads a backup as Windows saves it', (t) => {
+it('a backup file that was saved again on Windows can be read', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-backup-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const [file, text] = [join(directory, 'backup.json'), `\uFEFF${TEXT.replaceAll('\n', '\r\n')}`];

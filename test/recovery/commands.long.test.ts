@@ -18,7 +18,7 @@ function isAlive(pid: number | undefined): boolean {
   return existsSync(stat) && !readFileSync(stat, 'utf8').includes(') Z ');
 }
 
-it('goes on alone after losing two of three voters, and takes both back', async (t) => {
+it('a cluster that lost two of three voters is recovered on the survivor, and both hosts rejoin', async (t) => {
   // One of the hosts that rejoin runs a program that embeds the agent.
   const program = (host: string): string | null => (host === 'b' ? EMBEDDING : null);
   const cluster = await startCluster({ settings, program });
@@ -71,7 +71,7 @@ it('goes on alone after losing two of three voters, and takes both back', async 
   );
 });
 
-it('restores a backup in an empty cluster, whose witness takes no VM', async (t) => {
+it("a backup is restored into an empty cluster, and the cluster's witness is assigned no VM", async (t) => {
   const old = await startCluster({ settings, nodes: ['a'] });
   t.after(() => old.stop());
   const file = join(old.directory, 'backup.json');

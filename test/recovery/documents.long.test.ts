@@ -36,7 +36,7 @@ function backupOf(documents: readonly SavedDocument[], vms: readonly SavedVm[] =
   return encodeBackup({ cluster: 'lost', takenAtMs: 1, vms, documents });
 }
 
-it('saves a cluster with both quotas full, and restores its documents in another', async (t) => {
+it('a cluster with both document quotas full is backed up, and its documents are restored in another cluster', async (t) => {
   const options = { settings: { group: { electionMs: 1000 } }, nodes: ['a'] };
   const old = await startCluster(options);
   t.after(() => old.stop());
@@ -75,7 +75,7 @@ it('saves a cluster with both quotas full, and restores its documents in another
   assert.deepEqual(report.documents, { restored: [], kept: [`n/${documents[0]?.name}`] });
 });
 
-it('restores more under PBFT than a voter may have waiting, if voters take turns', async (t) => {
+it("under PBFT, a restore larger than one voter's limit of pending proposals succeeds if voters take turns", async (t) => {
   const hosts = ['a', 'b', 'c', 'd'];
   const fleet = new Fleet(hosts, hosts);
   t.after(() => fleet.end());

@@ -17,7 +17,7 @@ const { value } = fc.letrec((tie) => ({
 }));
 const OPTIONS = { seed: 1, numRuns: 1_000 };
 
-it('writes what JSON.stringify writes', () => {
+it('the incremental JSON writer produces the same text as JSON.stringify', () => {
   const property = fc.property(
     value,
     fc.nat(3),
@@ -31,7 +31,7 @@ it('writes what JSON.stringify writes', () => {
   fc.assert(property, OPTIONS);
 });
 
-it('reads what JSON.parse reads, however the text is split or damaged', () => {
+it('the incremental JSON parser agrees with JSON.parse, however the text is split or corrupted', () => {
   const damage = fc.option(fc.tuple(fc.nat(), awkward), { freq: 2 });
   const property = fc.property(value, fc.nat(3), fc.nat(6), damage, (each, levels, size, hurt) => {
     const sound = JSON.stringify(each);

@@ -108,7 +108,7 @@ function countJson(context: TestContext): { chars: number; mostInTurn: number } 
   return counts;
 }
 
-test('5,000 domains of 8 KiB fit, and are saved, restored and listed in slices', async (context) => {
+test('5,000 domain definitions of 8 KiB fit in a cluster, and are backed up, restored and listed in slices', async (context) => {
   const [old, host] = [new Host('a'), new Host('b')];
   await old.putMany(5_000);
   const counts = countJson(context);
@@ -122,7 +122,7 @@ test('5,000 domains of 8 KiB fit, and are saved, restored and listed in slices',
   );
 });
 
-test('each revision is parsed once, by whichever shelf', async (context) => {
+test('each revision of a domain definition is parsed only once, even by several Shelf instances', async (context) => {
   const host = new Host('a');
   await host.putMany(20, 0);
   await host.run(host.domains.readAhead());
@@ -147,7 +147,7 @@ test('each revision is parsed once, by whichever shelf', async (context) => {
   );
 });
 
-test('the sizes of a domain are found wherever its XML has them', () => {
+test("a domain's sizes are parsed wherever they appear in its XML", () => {
   const sizes = '<memory>4</memory><vcpu>2</vcpu>';
   const decoy = '<metadata><memory>9</memory><vcpu>9</vcpu><devices></devices></metadata>';
   const bodies = [`${sizes}<devices></devices>`, `<devices></devices>${sizes}`, decoy + sizes];
@@ -157,7 +157,7 @@ test('the sizes of a domain are found wherever its XML has them', () => {
   }
 });
 
-test('a full cluster refuses new VMs, and has room for upkeep, a restore and a drain', async () => {
+test('a cluster whose state is full rejects new VMs, but still allows maintenance, a restore and a drain', async () => {
   const [old, host] = [new Host('a'), new Host('b')];
   const refused = { code: 'ERR_DWCP_LIMIT', message: /limit of VM definitions and rules, 64 MiB$/ };
   await assert.rejects(old.putMany(1_000, 120_000), refused);

@@ -14,7 +14,7 @@ import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-founder-'));
 after(() => rmSync(dataDir, { recursive: true }));
 
-test('a host that founded its cluster alone only joins once it has had a peer', async () => {
+test('a host that bootstrapped a cluster alone joins instead of bootstrapping again once it has had a peer', async () => {
   const identity = { certFile: join(dataDir, 'a.pem'), keyFile: '', caFile: '' };
   const options: StartNodeOptions = {
     id: 'a',
@@ -39,7 +39,7 @@ test('a host that founded its cluster alone only joins once it has had a peer', 
   assert.deepEqual(await joinInstead(options), {});
 });
 
-test('separate recoveries of one cluster are siblings, at any depth', () => {
+test('separate recoveries of one cluster are recognized as siblings, after any number of recoveries', () => {
   const cluster = (line: string) => ({
     identity: line.slice(-1),
     formerIdentities: [...line.slice(0, -1)],
@@ -52,7 +52,7 @@ test('separate recoveries of one cluster are siblings, at any depth', () => {
   assert.deepEqual(siblings, ['oad', 'oe', 'oef']);
 });
 
-test('a VM from another cluster is kept, unless this one has run it elsewhere', () => {
+test('a VM from another cluster is kept, unless this cluster has run it on another host', () => {
   const log = new OwnershipMachine();
   const verdict = (vm: string) => foreignCopyVerdict('c', log.get(vm), log.histories.get(vm));
   const run = { vm: 'web', host: 'a', epoch: 1 };

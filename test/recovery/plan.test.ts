@@ -45,7 +45,7 @@ function fate(machine: OwnershipMachine, ...survivors: readonly Survivor[]): str
   return `${vm?.state} ${machine.get('vm')?.owner}`;
 }
 
-it('leaves absent hosts their VMs, under a new identity and a far higher epoch', () => {
+it('a recovery plan keeps VMs assigned to absent hosts, with a new cluster identity and a far higher epoch', () => {
   const machine = logOf(startOn('c'));
   recover(machine, [survivor('a'), survivor('b')], TERMS);
   const next = new OwnershipMachine({ initialVoters: HOSTS });
@@ -61,13 +61,13 @@ it('leaves absent hosts their VMs, under a new identity and a far higher epoch',
   assert.deepEqual(absentHosts(next), ['d', 'e']);
 });
 
-it('believes a running process more than a log that lacks its commit', () => {
+it("a recovery plan trusts a running VM process over a log that lacks the migration's commit", () => {
   const machine = logOf(startOn('c'));
   assert.equal(fate(machine, survivor('a', copy(1, true)), survivor('b', copy(2))), 'running b');
   assert.equal(refusalOfUnconfirmed('vm', machine), null);
 });
 
-it('trusts no recorded disk of a VM that moved in a lost commit, until its host reports', () => {
+it('a recovery plan distrusts the recorded disk of a VM whose migration commit was lost, until its host reports', () => {
   const unreportedOn = (...commands: readonly OwnershipCommand[]) => {
     const machine = logOf(...commands);
     recover(machine, [survivor('c', copy(2))], TERMS);
@@ -77,12 +77,12 @@ it('trusts no recorded disk of a VM that moved in a lost commit, until its host 
   assert.equal(unreportedOn(...A_TO_C), null);
 });
 
-it('does not give a VM back to a process that it was claimed from', () => {
+it('a recovery plan does not return a claimed VM to the process of its former owner', () => {
   const claim = { type: 'claim', vm: 'vm', epoch: 1, host: 'c', operator: 'ada' } as const;
   assert.equal(fate(logOf(startOn('a'), claim), survivor('a', copy(1))), 'absent c');
 });
 
-it('leaves a frozen copy to the operator, unless the VM is known to have run elsewhere', () => {
+it('a recovery plan leaves a frozen copy to the operator, unless the VM is known to have run elsewhere', () => {
   const machine = logOf(...A_TO_C);
   assert.equal(fate(machine, survivor('a', copy(1, true))), 'frozen a');
   assert.ok(machine.list().every(isRecovered));
@@ -90,18 +90,18 @@ it('leaves a frozen copy to the operator, unless the VM is known to have run els
   assert.equal(fate(logOf(...A_TO_C, ran), survivor('a', copy(1, true))), 'absent c');
 });
 
-it("frees a survivor's VM only if that host knows it to have ended", () => {
+it("a recovery plan frees a surviving host's VM only if that host knows that the VM has ended", () => {
   const ended = [{ vm: 'vm', epoch: 1 }];
   assert.equal(fate(logOf(startOn('a')), survivor('a', { ended })), 'stopped undefined');
   assert.equal(fate(logOf(startOn('a')), survivor('a')), 'unknown a');
 });
 
-it('counts a reinstalled host as absent', () => {
+it('a recovery plan counts a reinstalled host as absent', () => {
   const empty = survivor('b', { directoryId: 'new', lastTerm: 0, lastIndex: 0, appliedIndex: 0 });
   assert.deepEqual(recover(logOf(), [survivor('a'), empty], TERMS).survivors, ['a']);
 });
 
-it('is refused with a quorum, behind a longer log, or while an absent host lives', () => {
+it('recovery is refused if there is a quorum, another host has a longer log, or an absent host is alive', () => {
   const refusal = (...peers: readonly Survivor[]): string => {
     const error = refusalToRecover(survivor('a'), peers, logOf());
     return `${error?.message} ${error?.hint}`;

@@ -42,18 +42,18 @@ function stopOf(reads: readonly number[]): { readonly atMs: number; readonly res
   assert.fail('the guest never stops');
 }
 
-test('the rest at the stop crosses the link in 150 ms uncompressed, and in seconds without the brake', () => {
+test('the data left when QEMU pauses the VM crosses the link in 150 ms with the read throttle, in seconds without', () => {
   assert.ok(stopOf(trace(NEVER)).restBytes / LINK < 150);
   assert.ok(stopOf(trace(0)).restBytes / LINK > 2_000);
 });
 
-test('nine tenths of the first round pass freely, and the stop comes less than 2 s later', () => {
+test("the read throttle leaves 90% of the first round unthrottled, and delays the VM's pause by under 2 s", () => {
   const reads = trace(NEVER);
   assert.ok(reads.findIndex(isBraked) * OFFERED > 0.9 * ROUND_BYTES);
   assert.ok(stopOf(reads).atMs - stopOf(trace(0)).atMs < 2_000);
 });
 
-test('a guest that does not stop gets a third of the link, and all again after half a round', () => {
+test('a VM that QEMU does not pause is throttled to a third of the link, and unthrottled after half a round', () => {
   const reads = trace(NEVER);
   const { atMs } = stopOf(reads);
   const share = sum(reads.slice(atMs, atMs + 2_000)) / 2_000 / LINK;
@@ -61,7 +61,7 @@ test('a guest that does not stop gets a third of the link, and all again after h
   assert.ok(reads.findLastIndex(isBraked) <= 1.5 * atMs);
 });
 
-test('a stopped guest is never braked, nor is a stream without rounds', () => {
+test('the read throttle never applies to a paused VM, nor to a stream without rounds', () => {
   const { atMs } = stopOf(trace(NEVER));
   assert.ok(!trace(atMs).slice(atMs).some(isBraked));
   assert.ok(!trace(NEVER, 0).some(isBraked));

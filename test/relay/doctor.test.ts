@@ -26,11 +26,11 @@ function examined(files: Readonly<Record<string, string>>, hasLibvirt = true): D
 
 const fixes = ({ findings }: DoctorReport): string[] => findings.flatMap(({ fix }) => fix ?? []);
 
-test('the doctor has nothing to mend on a host that is ready for libvirt', () => {
+test('doctor reports no problem on a host that is ready for libvirt', () => {
   assert.deepEqual(fixes(examined(READY)), []);
 });
 
-test('the doctor names the ports of qemu.conf that the relay does not accept', () => {
+test('doctor lists the ports in qemu.conf that the relay does not accept', () => {
   const report = examined({
     ...READY,
     '/proc/7/cmdline': READY['/proc/7/cmdline'].replace('49203', '49201'),
@@ -39,14 +39,14 @@ test('the doctor names the ports of qemu.conf that the relay does not accept', (
   assert.deepEqual(fixes(report), ['dwcp relay ... --accept 127.0.1.2:49200-49203']);
 });
 
-test('the doctor tells a bare host what to install, and nothing about a relay', () => {
+test('doctor lists what to install on a bare host, and does not mention a relay', () => {
   const report = examined({}, false);
   assert.equal(report.ok, false);
   assert.match(fixes(report).join(), /apt-get/);
   assert.doesNotMatch(fixes(report).join(), /relay|migration_host|keepalive/);
 });
 
-test('the doctor tells a host with a relay what to set', () => {
+test('doctor lists the settings that a host with a relay needs', () => {
   const report = examined({ '/proc/7/cmdline': READY['/proc/7/cmdline'] });
   assert.match(fixes(report).join(), /migration_host.*keepalive_interval/);
 });

@@ -36,7 +36,7 @@ const agent =
   () =>
     Promise.resolve({ node: 'here', group: { problem }, owners: [{ vm, owner }] });
 
-test('the gate is shut for a VM of another host, and whenever the log cannot be asked', async (t) => {
+test("the relay's ownership gate refuses a VM of another host, and any VM while the log is unavailable", async (t) => {
   const place = await startQemu(t);
   const sockets = createLocalSockets({ cache: null, uid: null, onStranger: () => {} });
   const dial = async (ask: AskAgent): Promise<void> =>
@@ -57,7 +57,7 @@ for (const [encode, flags] of [
   ['never', ['-S']],
   ['never', []],
 ] as const) {
-  test(`the gate asks again at the commit only where a refusal is harmless: ${encode} ${flags}`, async (t) => {
+  test(`the ownership gate checks again at the commit only if a refusal is harmless: ${encode} ${flags}`, async (t) => {
     let owners: string[] = [];
     const gate: AskAgent = () => agent('vm1', owners.shift() ?? '')();
     const pair = await startPair(

@@ -81,10 +81,10 @@ async function shakeHands(
   return { pair, client, server };
 }
 
-describe('a disk behind two relays', () => {
+describe('NBD through two relays', () => {
   const block = randomBytes(16 * PAGE);
 
-  test('has a write answered at once, and a FLUSH only after the server has done both', async (t) => {
+  test('a write is acknowledged immediately, and a FLUSH only after the server has completed both', async (t) => {
     const { client, server } = await shakeHands(t);
     client.says(write(70, 0, block), request(FLUSH, 71));
     await server.hears(write(1, 0, block));
@@ -95,7 +95,7 @@ describe('a disk behind two relays', () => {
     await client.hears(reply(71));
   });
 
-  test('has a FLUSH repeated at the server only after another write', async (t) => {
+  test('a repeated FLUSH is forwarded to the server only after another write', async (t) => {
     const { client, server } = await shakeHands(t);
     client.says(request(FLUSH, 70));
     await server.hears(request(FLUSH, 1));
@@ -109,7 +109,7 @@ describe('a disk behind two relays', () => {
   });
 
   for (const encode of ['always', 'never'] as const) {
-    test(`that ${encode} encode is given up when its server greets and falls silent`, async (t) => {
+    test(`the connection is dropped if the server goes silent after its greeting (encode: ${encode})`, async (t) => {
       const pair = await startPair(t, (socket) => socket.write(greeting), {
         encode,
         handshakeTimeoutMs: 200,
@@ -121,7 +121,7 @@ describe('a disk behind two relays', () => {
     });
   }
 
-  test('that never encode is past its handshake once GO is acknowledged', async (t) => {
+  test('with encoding off, the handshake counts as complete once GO is acknowledged', async (t) => {
     const before = [greeting, optionReply(EXTENDED_HEADERS, 1, 0), optionReply(GO, 3, 4, 0)];
     const answers = [before, [...before, optionReply(GO, 1, 0)]];
     const pair = await startPair(t, (socket) => socket.end(Buffer.concat(answers.shift() ?? [])), {
@@ -133,7 +133,7 @@ describe('a disk behind two relays', () => {
     }
   });
 
-  test('never has a FLUSH answered after a write that failed', async (t) => {
+  test('a FLUSH is never acknowledged after a failed write', async (t) => {
     const { pair, client, server } = await shakeHands(t);
     client.says(write(70, PAGE, block), request(FLUSH, 71));
     await server.hears(write(1, PAGE, block));
@@ -143,7 +143,7 @@ describe('a disk behind two relays', () => {
     await client.hears(reply(70));
   });
 
-  test('gets one page of sixteen, and only after the write that the page overlaps', async (t) => {
+  test('a rewrite that changes one page of 16 forwards only that page, after the overlapping write completes', async (t) => {
     const { client, server } = await shakeHands(t);
     const changed = Buffer.from(block).fill(7, 5 * PAGE, 6 * PAGE);
     client.says(write(70, 0, block), write(71, 0, changed));
@@ -153,7 +153,7 @@ describe('a disk behind two relays', () => {
     await server.hears(write(2, 5 * PAGE, Buffer.alloc(PAGE, 7)));
   });
 
-  test('gets a page again that was zeroed in part meanwhile', async (t) => {
+  test('a page is written again if part of it was zeroed in the meantime', async (t) => {
     const { client, server } = await shakeHands(t);
     client.says(write(70, 0, block), request(WRITE_ZEROES, 71, 512, 512), write(72, 0, block));
     await server.hears(write(1, 0, block));
@@ -163,7 +163,7 @@ describe('a disk behind two relays', () => {
     await server.hears(write(3, 0, block.subarray(0, PAGE)));
   });
 
-  test('has reads and forced writes answered by the server', async (t) => {
+  test('reads and FUA writes are answered by the server, not by the relay', async (t) => {
     const { client, server } = await shakeHands(t);
     client.says(write(70, 0, block, WRITE_FUA), request(READ, 71, 2 ** 20, 4));
     await server.hears(write(1, 0, block, WRITE_FUA), request(READ, 2, 2 ** 20, 4));
@@ -171,7 +171,7 @@ describe('a disk behind two relays', () => {
     await client.hears(reply(71), words(42), reply(70));
   });
 
-  test('gets zeros, and pages that came before, without their bytes on the link', async (t) => {
+  test('zeros and previously sent pages reach the server without their bytes crossing the link', async (t) => {
     const { pair, client, server } = await shakeHands(t);
     for (const [index, data] of [block, block, Buffer.alloc(block.length)].entries()) {
       client.says(write(70, index * data.length, data));

@@ -27,7 +27,7 @@ async function carry(pair: Pair, bytes: Uint8Array): Promise<void> {
 
 describe('two relays', () => {
   for (const encode of ['always', 'never'] as const) {
-    test(`that ${encode} encode carry several connections both ways, each to its end`, async (t) => {
+    test(`carry several connections in both directions until each closes (encode: ${encode})`, async (t) => {
       const pair = await startPair(t, digester, { encode });
       const sizes = [0, 1, 4096, MIB, MIB + 1, 9 * MIB + 123];
       await Promise.all(sizes.map((size) => carry(pair, randomBytes(size))));
@@ -38,13 +38,13 @@ describe('two relays', () => {
     });
   }
 
-  test('compress', async (t) => {
+  test('compress the data that they forward', async (t) => {
     const pair = await startPair(t, digester);
     await carry(pair, Buffer.alloc(2 * MIB, 'words that come again '));
     assert.ok((await pair.ended()).wireBytes < MIB / 4);
   });
 
-  test('carry what real QEMUs wrote, whole and cut short', async (t) => {
+  test('forward streams recorded from real QEMUs, both complete and truncated', async (t) => {
     const pair = await startPair(t, digester);
     const folder = join(checkout, 'test/native/qemu-streams');
     for (const name of readdirSync(folder)) {
@@ -54,7 +54,7 @@ describe('two relays', () => {
     }
   });
 
-  test('send no faster than their limit', async (t) => {
+  test('send no faster than their bandwidth limit', async (t) => {
     const pair = await startPair(t, digester, { maxBytesPerSec: 4 * MIB });
     const beganMs = performance.now();
     await carry(pair, randomBytes(4 * MIB));
@@ -62,19 +62,19 @@ describe('two relays', () => {
     assert.ok(performance.now() - beganMs > 600);
   });
 
-  test('let no program wait for a server that accepts and is silent', async (t) => {
+  test('do not leave a client hanging on a server that accepts the connection and stays silent', async (t) => {
     const pair = await startPair(t, () => {}, { handshakeTimeoutMs: 50 });
     assert.equal((await all(pair.dial())).length, 0);
     assert.match(`${(await pair.ended()).reason}`, /did not answer in time/);
   });
 
-  test('connect to nothing that the other host did not offer', async (t) => {
+  test('connect only to endpoints that the other host offered', async (t) => {
     const pair = await startPair(t, digester);
     assert.equal((await all(pair.dial(pair.refused).end('hello'))).length, 0);
     assert.match(`${(await pair.ended()).reason}`, /the peer's relay does not allow/);
   });
 
-  test('make sockets for their owner alone, and leave none behind', async (t) => {
+  test('create sockets that only their owner can access, and remove them afterwards', async (t) => {
     const { here, first } = await startPair(t, digester);
     assert.equal(statSync(here).mode & 0o777, 0o600);
     await first.stop();

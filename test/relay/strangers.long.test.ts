@@ -8,7 +8,7 @@ import { promised } from '../../src/util/promised.ts';
 
 const [QEMU_UID, STRANGER_UID] = [64_055, 65_534];
 
-test("a relay's port takes root and QEMU's user, and refuses a stranger", async (t) => {
+test("a relay's port accepts root and QEMU's user, and refuses any other user", async (t) => {
   // A loopback address unique to this process, so that the port is free.
   const host = `127.${64 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
   const place = { host, port: 61_900 };

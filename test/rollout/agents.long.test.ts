@@ -127,7 +127,7 @@ class Group {
   }
 }
 
-test('a roll-out goes 10, 50, 100 % although each step loses its leader', () => {
+test('a roll-out advances through 10, 50 and 100% although the leader is lost at each step', () => {
   const group = new Group();
   group.expect('soaking', 10, 1);
   group.circle();
@@ -138,7 +138,7 @@ test('a roll-out goes 10, 50, 100 % although each step loses its leader', () => 
   group.expect('completed', 100, 3);
 });
 
-test('a planted slowdown takes a roll-out back, and no restart forgets that', () => {
+test('an injected slowdown reverts a roll-out, and the rollback survives restarts', () => {
   const group = new Group();
   group.circle(100_000);
   group.restart(group.world.hosts);
@@ -151,7 +151,7 @@ test('a planted slowdown takes a roll-out back, and no restart forgets that', ()
   group.expect('rolledBack', 0, 0);
 });
 
-test('without moves a roll-out pauses, and a host that was cut off learns of an abort', () => {
+test('a roll-out pauses without migrations, and a partitioned host later learns of an abort', () => {
   const group = new Group();
   group.pass(17);
   group.expect('paused', 10, 1);
@@ -167,7 +167,7 @@ test('without moves a roll-out pauses, and a host that was cut off learns of an 
   assert.deepEqual(group.status(), { flag, value: true, reason: 'DEFAULT', rollout: null });
 });
 
-test('a roll-out outlasts a change to PBFT, and then takes the orders of two voters', () => {
+test('a roll-out survives a switch to PBFT, after which its commands need two voters', () => {
   const group = new Group(['a', 'b', 'c', 'd']);
   for (const type of ['start', 'abort'] as const) group.order({ type, flag: 'pbft' });
   assert.throws(() => group.changeToPbft(), /the flag "pbft" is off on a/);

@@ -47,7 +47,7 @@ function movesOf(count: number, factor: number, failures = 0): readonly SeenMigr
   });
 }
 
-test('a higher percentage only adds hosts, and buckets stay what they were', () => {
+test("raising a flag's percentage only adds hosts, and each host's bucket is stable", () => {
   const hosts = Array.from({ length: 2000 }, (_, at) => `host-${at}`);
   const on = (percent: number) =>
     hosts.filter((host) => evaluate(flag, host, { percent }, null).value);
@@ -58,7 +58,7 @@ test('a higher percentage only adds hosts, and buckets stay what they were', () 
   assert.equal(bucketOf(flag, 'host-a'), 843_408_572);
 });
 
-test('the switch outranks the lists, the lists a roll-out, a roll-out the percentage', () => {
+test("a flag's switch overrides its host lists, the lists a roll-out, and a roll-out the percentage", () => {
   const value = (rule: FlagRule) =>
     evaluate(flag, 'a', rule, { ...started(), phase: 'aborted' }).value;
   assert.equal(value({ enabled: false, allow: ['a'] }), false);
@@ -67,7 +67,7 @@ test('the switch outranks the lists, the lists a roll-out, a roll-out the percen
   assert.equal(value({ percent: 100 }), false);
 });
 
-test('a verdict needs more moves the closer the result is to the tolerance', () => {
+test('a roll-out verdict needs more migrations the closer the result is to the tolerance', () => {
   for (const [count, factor, failures, outcome] of [
     [19, 9, 0, 'unclear'],
     [30, 1, 0, 'good'],
@@ -83,7 +83,7 @@ test('a verdict needs more moves the closer the result is to the tolerance', () 
   }
 });
 
-test('a roll-out is read from the log whole, and an impossible roll-out not at all', () => {
+test('a valid roll-out is read from the log completely, and an invalid one is rejected', () => {
   const rollout = withMoves(
     { ...started(), terms: { ...DEFAULT_TERMS, tolerancePercent: 0 } },
     movesOf(300, 1, 2),
@@ -97,7 +97,7 @@ test('a roll-out is read from the log whole, and an impossible roll-out not at a
   );
 });
 
-test('a forecast counts only while the flag for prediction is on', () => {
+test('a forecast is used only while the prediction flag is on', () => {
   const view = new NodeView();
   const rates = new LinkRates(view, new MigrationHistory(), 0);
   const forecast = { bytesPerSec: 7, by: 'ewma', within80: null, within90: null } as const;
@@ -107,7 +107,7 @@ test('a forecast counts only while the flag for prediction is on', () => {
   assert.equal(rates.expected('b'), 0);
 });
 
-test('the flags file is read again, and a wrong file changes nothing', (t) => {
+test('the flags file is reloaded, and an invalid file leaves the flags unchanged', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const folder = mkdtempSync(join(tmpdir(), 'dwcp-flags-'));
   t.after(() => rmSync(folder, { recursive: true }));

@@ -90,7 +90,7 @@ class Hosts {
   }
 }
 
-test('three commands make a cluster, which renews its certificates and outlives its CA', {
+test('three commands set up a cluster, which renews its certificates and outlives its CA', {
   skip: !existsSync(FAKETIME) && 'libfaketime is not installed',
 }, async (context) => {
   const hosts = new Hosts();
@@ -169,7 +169,7 @@ test('three commands make a cluster, which renews its certificates and outlives 
   });
 });
 
-test('one command takes a reinstalled host back, and maintenance leaves a witness one', {
+test('one command lets a reinstalled host rejoin, and a witness stays a witness after maintenance', {
   skip: !existsSync(FAKETIME) && 'libfaketime is not installed',
 }, async (context) => {
   const hosts = new Hosts();

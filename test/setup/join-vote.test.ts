@@ -11,7 +11,7 @@ function failingOnce(code: DwcpError['code']) {
   };
 }
 
-test('join asks for its vote again after a moment without a leader, but not after a refusal', async () => {
+test('join retries its request to become a voter after a period without a leader, but not after a refusal', async () => {
   await assert.doesNotReject(voteIfNeeded(failingOnce('ERR_DWCP_NO_QUORUM'), 'b'));
   await assert.rejects(voteIfNeeded(failingOnce('ERR_DWCP_CONFIG'), 'b'), /refused/);
 });

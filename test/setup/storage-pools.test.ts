@@ -32,24 +32,24 @@ const poolXml = (path: string, type = 'dir') =>
 const isAllowed = (path: string, type?: string) =>
   poolFrom(poolXml(path, type))?.objection === null;
 
-test('pools of images are allowed', () => {
+test('libvirt storage pools of disk images become allowed storage paths', () => {
   for (const path of ['/srv/my vms', '/mnt/nfs/', '/var/lib/libvirt/ssd', '/etcetera', '/data/vms'])
     assert.ok(isAllowed(path), path);
   assert.ok(isAllowed('/dev/guests', 'logical'));
 });
 
-test('system and home directories are left out, with whatever contains them or leads to them', () => {
+test('pools that are, contain or link to system or home directories are not allowed', () => {
   const paths = `/ /etc /tmp /var /var/lib/libvirt /usr/share/OVMF /dev/shm /srv/../etc /srv/link
     /root /home/bob/Downloads /data /data/users/anna/iso /srv/agent`;
   for (const path of paths.split(/\s+/)) assert.ok(!isAllowed(path), path);
 });
 
-test("devices are left out if the host's own are among them", () => {
+test("a pool of devices is not allowed if it includes the host's own devices", () => {
   assert.ok(!isAllowed('/dev/system', 'logical'));
   assert.ok(!isAllowed('/dev/disk/by-path', 'iscsi'));
 });
 
-test('a transient pool counts, a Ceph pool gives its servers, and a damaged one nothing', () => {
+test('a transient pool is included, a Ceph pool yields its servers, and a corrupt pool yields nothing', () => {
   const state = `<poolstate>${poolXml('/srv/vms')}</poolstate>`;
   assert.deepEqual(poolFrom(state, '/run/libvirt/storage/vms.xml')?.paths, ['/srv/vms']);
   const ceph = `<pool type='rbd'><source><host name='mon1'/><host name='mon2'/></source></pool>`;

@@ -19,7 +19,7 @@ import { signList } from '../../src/identity/revocation-signing.ts';
 const address = { host: 'fd00::1', port: 7000 };
 const TOKEN = { host: 'b', issuer: 'a', address, pin: 'ab'.repeat(32), secret: 'cd'.repeat(16) };
 
-test('a token survives line breaks, and any other change is noticed', () => {
+test('a join token tolerates line breaks, and any other modification is detected', () => {
   const text = encodeToken(TOKEN);
   assert.deepEqual(decodeToken(` ${text.slice(0, 50)}\n${text.slice(50)}\n`), TOKEN);
   const edits = [fc.nat(text.length), fc.nat(text.length), fc.string()] as const;
@@ -32,7 +32,7 @@ test('a token survives line breaks, and any other change is noticed', () => {
   );
 });
 
-test('a token grants one free name to one key, and only a valid member renews', async (t) => {
+test('a join token grants one unused host name to one key, and only a valid member can renew its certificate', async (t) => {
   const ca = mkdtempSync(join(tmpdir(), 'dwcp-grants-'));
   t.after(() => rmSync(ca, { recursive: true }));
   saveAuthority(ca, await createAuthority());
@@ -59,7 +59,7 @@ test('a token grants one free name to one key, and only a valid member renews', 
   await assert.rejects(renew(ca, new X509Certificate(pem), yes), /was revoked/);
 });
 
-test('refused tokens are answered in turn, and a valid one does not wait for them', async (t) => {
+test('rejected join tokens are answered one at a time, without delaying a valid token', async (t) => {
   const service = new AuthorityService({
     answer: async (request) => {
       if (request.type === 'join' && request.secret !== 'valid') throw new Error('unknown');
@@ -82,7 +82,7 @@ test('refused tokens are answered in turn, and a valid one does not wait for the
   assert.ok(performance.now() - beganMs > 2 * REFUSAL_EVERY_MS);
 });
 
-test('completion knows commands, options, choices and the names in the cluster', async () => {
+test("shell completion offers commands, options, choices and the cluster's host and VM names", async () => {
   const after = (line: string) =>
     complete(buildProgram(), line.split(' '), async (kind) => [`${kind}1`]);
   assert.deepEqual(await after('ini'), ['init']);

@@ -72,7 +72,7 @@ describe('a simulated connection', () => {
     );
   });
 
-  test('delivers after a cut what was sent before it, and gives up on one that lasts', () => {
+  test('delivers data sent before a partition once it heals, and fails if the partition lasts', () => {
     const { world, ours, theirs, heard, answered } = connect();
     world.network.cut([0], false, 1);
     ours.send('early', 100, 0);
@@ -88,7 +88,7 @@ describe('a simulated connection', () => {
     assert.ok(theirs.isOpen, 'the other end is half-open and does not know');
   });
 
-  test('is reset when an end is written to whose process died', () => {
+  test('is reset by a write to a peer whose process has died', () => {
     const { world, ours, answered } = connect();
     const [, b] = world.hosts as [SimHost, SimHost];
     world.network.cut([1], true, 1);
@@ -101,7 +101,7 @@ describe('a simulated connection', () => {
     assert.ok(answered.some(({ type }) => type === 'broken' || type === 'ended'));
   });
 
-  test('a process that stands still reads later, in order', () => {
+  test('delivers data in order to a paused process once it resumes', () => {
     const { world, ours, heard } = connect();
     const [, b] = world.hosts as [SimHost, SimHost];
     b.pause();
@@ -115,8 +115,8 @@ describe('a simulated connection', () => {
   });
 });
 
-describe('a chunk', () => {
-  test('any bit that turns on its way is found', () => {
+describe('a simulated chunk', () => {
+  test('is detected as corrupt if any bit flips in transit', () => {
     const memory = new SimMemory(3);
     memory.write(0, 5, 77);
     memory.write(2, 1, 99);
@@ -174,7 +174,7 @@ function linked(world: World, streams: number): { links: BulkLink[]; tcp: SimTcp
 }
 
 describe('bulk streams', () => {
-  test('land every page as it was read although streams die and chunks are damaged', () => {
+  test('deliver every page intact although streams fail and chunks are corrupted', () => {
     const world = newWorld(3);
     const { links, tcp } = linked(world, 8);
     const [sending, receiving] = links as [BulkLink, BulkLink];
@@ -212,7 +212,7 @@ describe('bulk streams', () => {
   });
 });
 
-test('two copies that execute at once are seen, whoever believes what', () => {
+test('the simulator detects two copies of a VM running at once, whatever the agents believe', () => {
   const world = newWorld();
   const [host] = world.hosts as [SimHost];
   const log = new GuestLog();

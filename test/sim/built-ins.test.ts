@@ -43,7 +43,7 @@ function unguardedOfNode(): string[] {
   });
 }
 
-test('every function of a built-in module or global is guarded, or listed as harmless', () => {
+test('every function of a built-in module or global is guarded against nondeterminism, or listed as harmless', () => {
   process.emitWarning = () => {};
   const listed = new Set(
     readFileSync(LIST, 'utf8')

@@ -33,7 +33,7 @@ function firstFailure<I, O>(scenario: Scenario<I, O>, faultsMin: number = 0) {
   return assert.fail('no seed failed');
 }
 
-test('a stranger finds in their own actor what a crash makes it forget', () => {
+test('a campaign on a user-written actor finds the state that it loses in a crash', () => {
   const { violation, faults } = firstFailure(forgetful);
   assert.equal(violation?.checker, 'linearizability');
   assert.ok((faults['crash'] ?? 0) > 0);
@@ -41,7 +41,7 @@ test('a stranger finds in their own actor what a crash makes it forget', () => {
   assert.ok(lines.split('\n').length < 30);
 });
 
-test('a replay file repeats a failing run to the last byte', () => {
+test('a replay file reproduces a failing run byte for byte', () => {
   const failure = firstFailure(broken);
   const origin = { scenario: 'broken', commit: 'here' };
   const text = JSON.stringify(recordReplay(broken, failure, origin));
@@ -52,7 +52,7 @@ test('a replay file repeats a failing run to the last byte', () => {
   assert.throws(() => parseReplay('{"format":"other"}', 'x.json'), { code: 'ERR_DWCP_PROTOCOL' });
 });
 
-test('the decision log alone repeats a run, whatever the seed would have drawn', () => {
+test('the decision log alone reproduces a run, regardless of the seed', () => {
   const failure = firstFailure(broken);
   const replay = recordReplay(broken, failure, { scenario: 'broken', commit: 'here' });
   const elsewhere = runReplay(broken, { ...replay, seed: replay.seed + 1_000 });
@@ -64,7 +64,7 @@ test('the decision log alone repeats a run, whatever the seed would have drawn',
   assert.deepEqual(result.fit?.newLabels, [label]);
 });
 
-test('shrinking leaves few faults and little work, and the same checker fails', () => {
+test('shrinking a failing run leaves few faults and operations, and the same checker still fails', () => {
   const failure = firstFailure(broken, 8);
   const shrunk = shrink(broken, failure, { maxMs: 300_000, maxRuns: 40 });
   assert.ok(shrunk !== null);
@@ -76,7 +76,7 @@ test('shrinking leaves few faults and little work, and the same checker fails', 
   assert.equal(shrink(registerScenario(correctRegister), failure, { maxMs: 1, maxRuns: 1 }), null);
 });
 
-test('two runs that differ are told apart at the first event that does', () => {
+test('comparing two different runs reports the first event that differs', () => {
   let runs = 0;
   const leaky: Scenario = {
     name: 'leaky',
@@ -95,7 +95,7 @@ test('two runs that differ are told apart at the first event that does', () => {
   assert.equal(clean.equal, true);
 });
 
-test('plans are data that fast-check can draw, and every one ends within its bounds', () => {
+test("fast-check can generate fault plans, and every run ends within its plan's bounds", () => {
   const shape = { hosts: 3, clients: 2, durationUs: 1_000_000, faultyHostsMax: 1 };
   const kinds = new Set<string>();
   fc.assert(
@@ -125,7 +125,7 @@ function dwcp(...args: string[]) {
   return { ...result, documents: lines.map((line) => JSON.parse(line) as Record<string, never>) };
 }
 
-test('the command line runs seeds on two threads, and replays and shrinks what fails', () => {
+test('the simulator CLI runs seeds on two threads, and replays and shrinks failing runs', () => {
   const size = ['--chaos-ms', '10000', '--operations', '100'];
   const where = ['--workers', '2', '--json', '--out', folder];
   const run = dwcp('run', example, '--seeds', '1..6', ...size, ...where);
@@ -147,7 +147,7 @@ test('the command line runs seeds on two threads, and replays and shrinks what f
   assert.equal(dwcp('replay', replay).status, 1);
 });
 
-test('the command line runs one seed of ours twice, and part of a range', () => {
+test('the simulator CLI runs one seed of a built-in scenario twice, and part of a seed range', () => {
   const quick = ['--chaos-ms', '5000', '--operations', '20', '--json'];
   const one = dwcp('run', 'register', '--seed', '5', '--check-determinism', ...quick);
   assert.equal(one.status, 0, one.stderr);
@@ -159,7 +159,7 @@ test('the command line runs one seed of ours twice, and part of a range', () => 
   );
 });
 
-test('the command line judges any history by name', () => {
+test('the simulator CLI checks a given history against a model chosen by name', () => {
   const good = join(folder, 'good.ndjson');
   const op = {
     client: 1,
@@ -182,7 +182,7 @@ test('the command line judges any history by name', () => {
   assert.match(refused.stderr, /bad\.ndjson:1: no callUs, returnUs, input/);
 });
 
-test('wrong usage of the simulator exits 2 and lists what there is', () => {
+test('a usage error makes the simulator CLI exit 2 and list the valid choices', () => {
   const unknown = dwcp('run', 'nope', '--seed', '1');
   assert.equal(unknown.status, 2);
   assert.match(unknown.stderr, /There are: register/);

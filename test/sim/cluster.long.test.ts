@@ -16,7 +16,7 @@ import { assertFound } from './planted.ts';
 const small = { timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } };
 const SEEDS = 30;
 
-test('clean seeds with every fault of the depth find nothing, with three hosts and with five', () => {
+test('with all fault types enabled, clusters of three and five hosts show no violation', () => {
   const sometimes = new Set<string>();
   for (const hosts of [3, 5]) {
     for (const seed of [5, 6, 7]) {
@@ -32,7 +32,7 @@ test('clean seeds with every fault of the depth find nothing, with three hosts a
   assert.ok(sometimes.has('a VM was unregistered'));
 });
 
-test('a seed rotates the segments of its logs, and crowds out the sessions of its members', (context) => {
+test('a simulated run rotates log segments and overflows the session table without a violation', (context) => {
   const begin = context.mock.method(SegmentWriter.prototype, 'begin');
   const { violation, sometimes } = simulate(clusterScenario(), { seed: 47, hosts: 3, ...small });
   assert.equal(violation, null);
@@ -45,13 +45,13 @@ test('a seed rotates the segments of its logs, and crowds out the sessions of it
  * These seeds found: a leader that resent a corrupt snapshot forever; a disk that misdirected a
  * log's last write; and a linearizability search that took too long.
  */
-test('seeds of campaigns that failed once find nothing any more', () => {
+test('seeds that failed in earlier campaigns now pass', () => {
   for (const seed of [5656, 5818, 13730, 10051]) {
     assert.equal(simulate(clusterScenario(), { seed }).violation, null, `seed ${seed}`);
   }
 });
 
-test('a seed is the same run twice', () => {
+test('running a seed twice gives identical runs', () => {
   const { equal, difference } = checkDeterminism(clusterScenario(), { seed: 4, ...small });
   assert.ok(equal, JSON.stringify(difference));
 });
@@ -99,7 +99,7 @@ const powerLosses: FaultPlan = {
   ),
 };
 
-test('a log that calls written what it has not synced is caught: another command at an index', () => {
+test('a log that acknowledges unsynced writes is caught by conflicting commands at one index', () => {
   const lying: Partial<GroupOptions> = {
     tamperLog: (log, host) => ({
       saveSnapshot: log.saveSnapshot.bind(log),
@@ -115,25 +115,25 @@ test('a log that calls written what it has not synced is caught: another command
   assertCaught('group-log', lying, powerLosses);
 });
 
-test('a command that all skip and answer is caught by the history of its clients', () => {
+test('a command that all hosts acknowledge but skip is caught by the client history', () => {
   assertCaught('linearizability', {
     tamper: executing((command) => (command.type === 'claim' ? null : command)),
   });
 });
 
-test('a command that one host executes a little differently is caught in its state', () => {
+test('a command that one host applies differently is caught by comparing states', () => {
   const renamed: Rewrite = (command, host) =>
     command.type === 'claim' && host === 'host-1' ? { ...command, operator: 'eve' } : command;
   assertCaught('same-state', { tamper: executing(renamed) });
 });
 
-test('two owners under one epoch are caught as soon as two hosts tell of them', () => {
+test('two owners of a VM in one epoch are caught as soon as two hosts report them', () => {
   const usurped: Rewrite = (command, host) =>
     command.type === 'claim' && host === 'host-2' ? { ...command, host } : command;
   assertCaught('epochs', { tamper: executing(usurped) });
 });
 
-test('a log that answers nothing makes the group stuck', () => {
+test('a log that never responds is reported as a stuck cluster', () => {
   assertCaught('progress', {
     tamperLog: (log) => ({
       saveSnapshot: log.saveSnapshot.bind(log),

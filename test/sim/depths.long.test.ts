@@ -17,7 +17,7 @@ const seeds = Array.from({ length: SEEDS }, (_, index) => index + 1);
 for (const scenario of depths) {
   const { name, models = [], faults: kinds = [] } = scenario;
 
-  test(`every seed of depth ${name} draws a fault of every model, for a minute and 1,000 operations`, () => {
+  test(`every seed of depth ${name} plans a fault of every fault model, one minute and 1,000 operations`, () => {
     const drawn = new Set<Fault['kind']>();
     const hosts = new Set<number>();
     const clients = new Set<number>();
@@ -44,7 +44,7 @@ for (const scenario of depths) {
     assert.ok(operations.size >= SEEDS / 2);
   });
 
-  test(`default seeds of depth ${name} last a minute, ask 1,000 times, are hit by every model, and heal`, () => {
+  test(`default seeds of depth ${name} run a minute and 1,000 operations, hit every fault model, and recover`, () => {
     const hit = new Set<string>();
     for (const seed of [1, 2, 3]) {
       const { violation, simulatedMs, history, faults } = simulate(scenario, { seed });
@@ -61,7 +61,7 @@ for (const scenario of depths) {
   });
 }
 
-test('the hash of a run of whole agents depends on no directory, time zone, locale or process', () => {
+test('the hash of a run with full agents is independent of directory, time zone, locale and process', () => {
   const options = { seed: 5, timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } };
   for (const [name, scenario, make] of [
     ['cluster', depths[0], 'clusterScenario'],

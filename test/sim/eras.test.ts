@@ -59,7 +59,7 @@ class Eras extends Group {
   }
 }
 
-test('one host takes a group to PBFT, a quorum takes it back, and hosts that were away follow', () => {
+test('one host can switch a cluster to PBFT, a quorum can switch it back, and absent hosts catch up', () => {
   const group = Eras.bootstrapped(FIVE);
   group.adopts('e', 'vm1');
   group.consents(['b'], { ...TO_PBFT, why: 'a partner joins' });
@@ -82,7 +82,7 @@ test('one host takes a group to PBFT, a quorum takes it back, and hosts that wer
   assert.equal(group.node('e').ownership.list().length, 41);
 });
 
-test('nothing changes while a host shows no key, or too few hosts vote', () => {
+test('the consensus engine does not change while a host has published no key, or there are too few voters', () => {
   const group = Eras.bootstrapped(FOUR);
   group.host('d').crash();
   group.adopts('a', 'vm1');
@@ -93,7 +93,7 @@ test('nothing changes while a host shows no key, or too few hosts vote', () => {
   assert.equal(group.consensus('a').era, 1);
 });
 
-test("a dead primary is suspected, its VM is claimed on a second host's word, and a new host takes its vote", () => {
+test('a dead PBFT primary is suspected, its VM is claimed once a second host agrees, and a new voter replaces it', () => {
   const group = Eras.bootstrapped(FIVE, { consensus: 'pbft', quarantineAt: 1 });
   group.adopts('a', 'vm1');
   const primary = group.node('a').ownership.group().leader;
@@ -128,7 +128,7 @@ test("a dead primary is suspected, its VM is claimed on a second host's word, an
   group.until(() => group.agents.halted.has('a'), 'a hears that it was removed');
 });
 
-test('a host that lost its data directory has no say until the voters take its new key', () => {
+test('a host that lost its data directory cannot vote until the voters accept its new key', () => {
   const group = Eras.bootstrapped(FOUR, { consensus: 'pbft' });
   for (const era of [2, 3]) {
     group.startsEmpty('d');
@@ -141,7 +141,7 @@ test('a host that lost its data directory has no say until the voters take its n
   }
 });
 
-test('a host that trusts nobody takes its group to PBFT, and consents to no way back', () => {
+test('a host with trust "none" switches its cluster to PBFT, and does not consent to a return to Raft', () => {
   const group = new Eras(FOUR, FOUR, [], {
     group: ({ name }) => (name === 'c' ? { trust: 'none' } : {}),
   });
@@ -156,7 +156,7 @@ test('a host that trusts nobody takes its group to PBFT, and consents to no way 
   assert.deepEqual(group.consensus('a').motions, []);
 });
 
-test('kept evidence against a host of the group takes it to PBFT', () => {
+test('stored evidence of misbehaviour by a member switches the cluster to PBFT', () => {
   const group = Eras.bootstrapped(FOUR);
   const a = group.host('a');
   new DiskStorage(a.disk).put('evidence/d.two-commits', new Uint8Array(), () =>
@@ -166,7 +166,7 @@ test('kept evidence against a host of the group takes it to PBFT', () => {
   assert.equal(group.consensus('b').why, 'a has proof of two commits by d');
 });
 
-test('a host joins by an address in a later era, although a removed host had its name', () => {
+test('a host joins by address after a change of consensus engine, although a removed host had the same name', () => {
   const group = new Eras(FIVE, FOUR, ['e']);
   group.reaches(1, FOUR);
   assert.equal(refusal(group.join('e', 'b')), 'done');
@@ -191,7 +191,7 @@ test('a host joins by an address in a later era, although a removed host had its
   group.adopts('e', 'vm2');
 });
 
-test('a host that got its vote under PBFT and was removed under Raft joins again with an empty directory', () => {
+test('a host that became a voter under PBFT and was removed under Raft rejoins with an empty data directory', () => {
   const group = Eras.bootstrapped(FIVE);
   group.adopts('e', 'vm1');
   assert.equal(refusal(group.change('a', TO_PBFT)), 'done');

@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Group, refusal } from './agent-group.ts';
 
-describe('a group that changes while it runs', () => {
-  it('is joined by a host, which follows the log without a vote, and gets one', () => {
+describe('a running cluster whose membership changes', () => {
+  it('accepts a new host, which follows the log as a non-voter and then becomes a voter', () => {
     const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c']);
     group.until(
       () => group.runs('d') && group.votes('d') === 'a yes, b yes, c yes, d no',
@@ -21,7 +21,7 @@ describe('a group that changes while it runs', () => {
     );
   });
 
-  it('survives the loss of an old voter from the moment that it shows a third', () => {
+  it('survives the loss of an old voter as soon as it reports a third voter', () => {
     const group = new Group(['a', 'b', 'c'], ['a', 'b']);
     group.until(() => group.runs('a') && group.votes('a').endsWith('c no'), 'c joined');
     group
@@ -34,7 +34,7 @@ describe('a group that changes while it runs', () => {
     group.adopts('a', 'vm1');
   });
 
-  it('replaces a dead voter, in one step, by a host that holds the log', () => {
+  it('replaces a dead voter in one step with a host that already has the log', () => {
     const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c']);
     group.until(() => group.runs('a') && group.votes('a').endsWith('d no'), 'd joined');
     group.host('c').crash();
@@ -48,7 +48,7 @@ describe('a group that changes while it runs', () => {
     group.adopts('a', 'vm1');
   });
 
-  it('takes back a voter that was away while a host without a vote became the leader', () => {
+  it('reintegrates a voter that was absent while a former non-voter became leader', () => {
     const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c']);
     const leaderAt = (name: string) => group.node(name).ownership.group().leader;
     group.until(() => group.runs('c') && group.votes('c').endsWith('d no'), 'd joined');
@@ -69,7 +69,7 @@ describe('a group that changes while it runs', () => {
     group.until(() => group.runs('c') && leaderAt('c') === 'd', 'c follows d');
   });
 
-  it('goes on after all of its hosts restarted at once, founders or not', () => {
+  it('keeps working after all hosts restart at once, initial voters or not', () => {
     const group = new Group(['a', 'b', 'c', 'd', 'e'], ['a']);
     group.until(
       () => group.runs('a') && group.votes('a') === 'a yes, b no, c no, d no, e no',
@@ -88,7 +88,7 @@ describe('a group that changes while it runs', () => {
     group.until(() => group.node('b').ownership.list().length === 1, 'b applies it');
   });
 
-  it('keeps a host that a VM needs, until the host is both dead and fenced', () => {
+  it('refuses to remove a host that a VM needs until the host is both dead and fenced', () => {
     const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c', 'd']);
     group.until(() => group.runs('a') && group.node('a').ownership.group().leader !== null, 'lead');
     const leader = group.node('a').ownership.group().leader ?? assert.fail();
@@ -108,7 +108,7 @@ describe('a group that changes while it runs', () => {
     assert.equal(group.node(other).ownership.group().voters.includes(leader), false);
   });
 
-  it('is joined with one address, and all of its hosts come to know the new one', () => {
+  it('can be joined through one address, and all hosts learn of the new host', () => {
     const group = new Group(['b', 'c', 'a', 'x'], ['b', 'c'], ['a', 'x']);
     group.until(() => ['a', 'b', 'c', 'x'].every((name) => group.runs(name)), 'all run');
     assert.equal(group.node('a').members().length, 0, 'it founds nothing');
@@ -127,7 +127,7 @@ describe('a group that changes while it runs', () => {
     group.adopts('x', 'vm1');
   });
 
-  it('tells on each host who answers no more, and who is back', () => {
+  it('reports on every host which hosts are unreachable and which have returned', () => {
     const group = new Group(['a', 'b', 'c', 'd'], ['a', 'b', 'c']);
     const names = ['a', 'b', 'c'];
     group.until(() => group.runs('a') && group.votes('a').endsWith('d no'), 'd joined');
@@ -149,7 +149,7 @@ describe('a group that changes while it runs', () => {
 });
 
 describe('a host that was removed and comes back with an empty data directory', () => {
-  it('does not take the old removal in the log for its own, also after a restart', () => {
+  it('does not apply its earlier removal in the log to itself, even after a restart', () => {
     const voters = ['a', 'b', 'c'];
     let config = voters;
     const group = new Group(voters, [], [], {

@@ -27,7 +27,7 @@ function assertCaught<T extends object, K extends keyof T>(
   planted(owner, method, make, () => assertFound({ checker, seeds: SEEDS, run }));
 }
 
-test('a source that resumes on a time-out is caught: it runs beside its destination', () => {
+test('a source that resumes its VM on a time-out is caught running at the same time as the destination', () => {
   assertCaught('one-runner', HostGuests.prototype, 'freeze', (freeze) => {
     return function (this: HostGuests, process, done) {
       freeze.call(this, process, done);
@@ -41,7 +41,7 @@ test('a source that resumes on a time-out is caught: it runs beside its destinat
   });
 });
 
-test('a dirty page that a scan forgets is caught at the switch', () => {
+test('a dirty page that a scan misses is caught at the switchover', () => {
   assertCaught('guest-writes', SimMemory.prototype, 'scan', (scan) => {
     return function (this: SimMemory, into) {
       scan.call(this, into);
@@ -50,7 +50,7 @@ test('a dirty page that a scan forgets is caught at the switch', () => {
   });
 });
 
-test('an account that names pages before they landed is caught when an agent dies', () => {
+test('a destination that reports pages as received before writing them is caught when an agent dies', () => {
   assertCaught('ledger', SimMemory.prototype, 'hashes', (hashes) => {
     return function (this: SimMemory, firstPage, pageCount) {
       return hashes.call(this, firstPage, pageCount).fill(7);
@@ -58,7 +58,7 @@ test('an account that names pages before they landed is caught when an agent die
   });
 });
 
-test('a chunk that lands over newer content is caught by the ledger', () => {
+test('a chunk that overwrites newer content is caught by the ledger checker', () => {
   assertCaught('ledger', PageReceiving.prototype, 'take', (take) => {
     return function (this: PageReceiving, chunk, frameBytes) {
       const taken = take.call(this, chunk, frameBytes);
@@ -74,7 +74,7 @@ test('a chunk that lands over newer content is caught by the ledger', () => {
   });
 });
 
-test('a page that is acknowledged and never landed is caught by the ledger', () => {
+test('a page that is acknowledged but never written is caught by the ledger checker', () => {
   let pages = 0;
   assertCaught('ledger', PageReceiving.prototype, 'land', (land) => {
     return function (this: PageReceiving, seq, page, landing) {
@@ -84,7 +84,7 @@ test('a page that is acknowledged and never landed is caught by the ledger', () 
   });
 });
 
-test('an account that misses pages that are there is caught when an agent dies', () => {
+test('a destination that fails to report pages it already has is caught when an agent dies', () => {
   let answers = 0;
   assertCaught('ledger', SimMemory.prototype, 'hashes', (hashes) => {
     return function (this: SimMemory, firstPage, pageCount) {
@@ -94,20 +94,20 @@ test('an account that misses pages that are there is caught when an agent dies',
   });
 });
 
-test('a delta that is put on whatever stands there is caught as it lands', () => {
+test('a delta that is applied without checking its base page is caught when it is written', () => {
   assertCaught('landings', PageReceiving.prototype, 'fits', () => () => true);
 });
 
-test('a cache that trusts its disk is caught as a rotten page lands', () => {
+test('a cache that does not verify its disk is caught when a corrupt page is written to the VM', () => {
   assertCaught('landings', SimContentCache.prototype, 'isIntact', () => () => true);
 });
 
-test('a batch that counts as landed before its refused pages did is caught by the ledger', () => {
+test('a batch that counts as complete before its rejected pages are resent is caught by the ledger checker', () => {
   const forget = () => assertCaught('ledger', PageBatches.prototype, 'refused', () => () => []);
   planted(PageBatches.prototype, 'told', () => () => {}, forget);
 });
 
-test('a nonce that follows from the sequence is caught when it comes twice', () => {
+test('a nonce derived from the sequence number is caught when it repeats', () => {
   assertCaught('nonces', SimSealer.prototype, 'drawn', (drawn) => {
     return function (this: SimSealer, lane, seq) {
       return seq > 0 ? seq : drawn.call(this, lane, seq);
@@ -115,7 +115,7 @@ test('a nonce that follows from the sequence is caught when it comes twice', () 
   });
 });
 
-test('a counter of nonces that is too short is caught when it begins again', () => {
+test('a nonce counter that is too short is caught when it wraps around', () => {
   assertCaught('nonces', SimSealer.prototype, 'drawn', (drawn) => {
     return function (this: SimSealer, lane, seq) {
       return (drawn.call(this, lane, seq) % 15) + 1;
@@ -123,7 +123,7 @@ test('a counter of nonces that is too short is caught when it begins again', () 
   });
 });
 
-test('a guest that nobody wakes up is stuck, not lost', () => {
+test('a VM that is never resumed is reported as stuck, not as lost', () => {
   assertCaught('progress', MemoryGuest.prototype, 'unfence', () => {
     return function (this: MemoryGuest, done) {
       this.pause(done);
@@ -131,7 +131,7 @@ test('a guest that nobody wakes up is stuck, not lost', () => {
   });
 });
 
-test('a governor that lets a flapping way through is caught', () => {
+test('a governor that lets a link flap between modes is caught', () => {
   assertCaught('mode-changes', ModeGovernor.prototype, 'changed', (changed) => {
     return function (this: ModeGovernor, nowUs, to, _forced) {
       // The planted bug: act as if an operator had forced this change a minute ago.

@@ -14,7 +14,7 @@ import { planted } from './planted.ts';
 
 const small = { timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } };
 
-test('clean seeds with every fault of the depth find nothing; VMs moved, and links changed modes meanwhile', () => {
+test('with all fault types enabled there is no violation, while VMs migrate and links change modes', () => {
   const seeds = [1, 2, 3, 4];
   let moved = 0;
   let switched = 0;
@@ -28,14 +28,14 @@ test('clean seeds with every fault of the depth find nothing; VMs moved, and lin
   assert.ok(switched > 0, 'no link changed its mode');
 });
 
-test('a seed in which single records fail finds nothing', () => {
+test('a seed in which operations on individual records fail shows no violation', () => {
   const scenario = migrationScenario({ hasBadRecords: true });
   const { violation, sometimes } = simulate(scenario, { seed: 13, ...small });
   assert.equal(violation, null);
   assert.ok(sometimes['one record alone failed']);
 });
 
-test('a seed is the same run twice', () => {
+test('running a seed twice gives identical runs', () => {
   const { equal, difference } = checkDeterminism(migrationScenario(), { seed: 5, ...small });
   assert.ok(equal, JSON.stringify(difference));
 });
@@ -47,13 +47,13 @@ test('a seed is the same run twice', () => {
  * - a source waited for a destination that had mistaken a stale notification for an abort;
  * - an operator declared a VM gone while a host was starting it.
  */
-test('seeds of campaigns that failed once find nothing any more', () => {
+test('seeds that failed in earlier campaigns now pass', () => {
   for (const seed of [703, 1672, 3954, 4052]) {
     assert.equal(simulate(migrationScenario(), { seed }).violation, null, `seed ${seed}`);
   }
 });
 
-test('a destination that restarts gives no move up that its log still holds', () => {
+test('a restarted destination does not discard a migration that is still active in its log', () => {
   const nodes = new Map<string, SpawnedNode>();
   const givenUp: boolean[] = [];
   const scenario = migrationScenario({
@@ -70,7 +70,7 @@ test('a destination that restarts gives no move up that its log still holds', ()
   assert.deepEqual(new Set(givenUp), new Set([false]));
 });
 
-test('guests that do not answer when their agent starts are found later', () => {
+test('VMs that are unresponsive when their agent starts are discovered later', () => {
   let unanswered = 0;
   const make = (adopt: HostGuests['adopt']): HostGuests['adopt'] =>
     function (this: HostGuests, reference, done, take) {

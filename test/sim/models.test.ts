@@ -29,7 +29,7 @@ function sendMany(world: World, from: SimHost, count: number): void {
   }
 }
 
-test('a calm network delivers everything once, in order, late', () => {
+test('a fault-free network delivers every message once, in order, after a delay', () => {
   const world = worldOf(2);
   const [a, , got] = pair(world);
   sendMany(world, a, 100);
@@ -42,7 +42,7 @@ test('a calm network delivers everything once, in order, late', () => {
   );
 });
 
-test('loss, duplication and reordering happen about as often as the plan says', () => {
+test('loss, duplication and reordering occur at about the rates in the fault plan', () => {
   const network = { ...calmPlan.network, reorderMaxUs: 50_000 };
   const drawn = (change: object): readonly number[] => {
     const world = worldOf(2, { ...calmPlan, network: { ...network, ...change } });
@@ -63,7 +63,7 @@ test('loss, duplication and reordering happen about as often as the plan says', 
   );
 });
 
-test('a one-way partition silences one direction, also for what is under way', () => {
+test('a one-way partition drops messages in one direction, including those in flight', () => {
   const world = worldOf(2);
   const [a, b, got] = pair(world);
   const back: unknown[] = [];
@@ -80,7 +80,7 @@ test('a one-way partition silences one direction, also for what is under way', (
   assert.deepEqual(got, ['healed']);
 });
 
-test('a clog holds messages back and then lets all of them through', () => {
+test('a clogged link delays messages and then delivers all of them', () => {
   const world = worldOf(2);
   const [a, , got] = pair(world);
   world.network.clog(0, 1, 1);
@@ -92,7 +92,7 @@ test('a clog holds messages back and then lets all of them through', () => {
   assert.deepEqual(got, [0, 1, 2]);
 });
 
-test('nothing reaches a host that is down, and a late message reaches the restarted one', () => {
+test('a host that is down receives nothing, and a delayed message reaches it after its restart', () => {
   const world = worldOf(2);
   const [a, b, got] = pair(world);
   b.crash();
@@ -118,7 +118,7 @@ function contentAfterCrash(host: SimHost): string | null {
   return state === undefined ? null : new TextDecoder().decode(state);
 }
 
-test('what was synced survives every crash; what was not survives by sectors or not at all', () => {
+test('synced data survives every crash, and unsynced data survives in whole sectors or not at all', () => {
   const unsynced = new Set<string | null>();
   for (let seed = 1; seed <= 40; seed += 1) {
     const [world, host, disk] = diskWorld(seed);
@@ -135,7 +135,7 @@ test('what was synced survives every crash; what was not survives by sectors or 
   assert.ok(unsynced.size >= 3, [...unsynced].join(' '));
 });
 
-test('a name lasts only once its directory was synced', () => {
+test('a file name is durable only after its directory is synced', () => {
   const seen = new Set<boolean>();
   for (let seed = 1; seed <= 20; seed += 1) {
     const [world, host, disk] = diskWorld(seed);
@@ -155,7 +155,7 @@ test('a name lasts only once its directory was synced', () => {
   assert.equal(seen.size, 2);
 });
 
-test('after a failed sync the data is lost, whatever a later sync answers', () => {
+test('data is lost after a failed sync, even if a later sync succeeds', () => {
   const [world, host, disk] = diskWorld(3);
   disk.writeAt('f', 0, bytes('old'), quiet);
   disk.fdatasync('f', quiet);
@@ -173,7 +173,7 @@ test('after a failed sync the data is lost, whatever a later sync answers', () =
   assert.equal(contentAfterCrash(host), 'old');
 });
 
-test('a full disk refuses writes, a stalled one answers when it goes on, a rotten bit stays', () => {
+test('a full disk rejects writes, a stalled disk responds when it resumes, and a flipped bit persists', () => {
   const [world, host, disk] = diskWorld(1);
   const answers: string[] = [];
   disk.full = 1;
@@ -197,7 +197,7 @@ test('a full disk refuses writes, a stalled one answers when it goes on, a rotte
   assert.notEqual(rotten, 'abc');
 });
 
-test('a crash drops what the disk was asked for', () => {
+test('a crash drops pending disk requests', () => {
   const [world, host, disk] = diskWorld(1);
   disk.writeAt('f', 0, bytes('x'), () => assert.fail('a completion of a dead process'));
   host.crash();
@@ -205,7 +205,7 @@ test('a crash drops what the disk was asked for', () => {
   assert.equal(world.violation, null);
 });
 
-test('a log that ends before what it said is durable is told, unless it says so itself', () => {
+test('a log that reopens without entries it acknowledged as durable is a violation, unless it reports the damage', () => {
   const recovery = new LogRecovery();
   const initialState = founder([1]);
   const opened = (entries: Restored['entries'], damagedIndex: number | null = null) =>

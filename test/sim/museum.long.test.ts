@@ -19,7 +19,7 @@ function dwcp(...args: string[]) {
   return { ...result, documents: lines.map((line) => JSON.parse(line) as Record<string, never>) };
 }
 
-test('a cheap bug is found, clean code passes its seed, and its replay fails and shrinks again', () => {
+test('an easy museum bug is found, unpatched code passes that seed, and the replay fails and shrinks', () => {
   const only = ['--only', 'read-before-applied', '--ranges', '2', '--max-seeds', '20'];
   const run = dwcp('museum', ...only, '--workers', '1', '--out', folder, '--json');
   assert.equal(run.status, 0, run.stderr);
@@ -55,7 +55,7 @@ test('a cheap bug is found, clean code passes its seed, and its replay fails and
   assert.match(struck.stderr, /There are: .*crash/);
 });
 
-test('a museum that is told to end leaves no copy behind', async () => {
+test('a museum run that is terminated leaves no temporary copy behind', async () => {
   const own = join(folder, 'temporary');
   mkdirSync(own);
   const env = { ...process.env, DWCP_NO_SETUP: '1', TMPDIR: own };
@@ -72,7 +72,7 @@ test('a museum that is told to end leaves no copy behind', async () => {
   assert.deepEqual(readdirSync(own), []);
 });
 
-test('a bug that no seed finds is told as missed, and the command fails', () => {
+test('a museum bug that no seed finds is reported as missed, and the command fails', () => {
   const only = ['--only', 'append-deletes-suffix', '--ranges', '1', '--max-seeds', '1'];
   const run = dwcp('museum', ...only, '--workers', '1', '--json');
   assert.equal(run.status, 1);

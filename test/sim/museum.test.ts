@@ -18,7 +18,7 @@ function patchesIn(folder: string): readonly string[] {
     .sort();
 }
 
-test('every exhibit has a patch that fits, a story and a source, and every patch is exhibited', () => {
+test('every museum bug has a patch that applies, a description and a source, and every patch is listed', () => {
   assert.deepEqual(bugs.map(({ id }) => id).sort(), patchesIn('bugs'));
   for (const { id, story, source, checkers } of bugs) {
     assert.equal(applies(id), true, `${id}: the patch fits`);
@@ -28,7 +28,7 @@ test('every exhibit has a patch that fits, a story and a source, and every patch
   }
 });
 
-test('every mistake has a patch that fits and changes one line of shipped code', () => {
+test('every planted mistake has a patch that applies and changes one line of shipped code', () => {
   assert.deepEqual(mistakes.map(({ id }) => id).sort(), patchesIn('mistakes'));
   for (const { id } of mistakes) {
     assert.ok(!bugs.some((bug) => bug.id === id), `${id} names an exhibit too`);
@@ -44,7 +44,7 @@ test('a mistake that seeds need not find names the test that finds it', () => {
   for (const id of testOnlyMistakes) assert.match(readFileSync(patchOf(id), 'utf8'), /^test: /, id);
 });
 
-test('every scenario says how deep it goes', async () => {
+test('every scenario declares its depth', async () => {
   const scenarios = await loadScenarios();
   assert.ok(scenarios.length >= 4);
   for (const { name, depth } of scenarios) assert.match(depth ?? '', /^[a-z]/, name);

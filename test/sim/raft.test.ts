@@ -52,7 +52,7 @@ const onMessages =
       raft.step(input.type === 'message' ? { ...input, message: change(input.message) } : input),
   });
 
-test('clean seeds with every fault of the depth find nothing', () => {
+test('with all fault types enabled, correct Raft shows no violation', () => {
   const sometimes = new Set<string>();
   for (const seed of [1, 2, 3]) {
     const result = simulate(raftScenario(), { seed, ...small });
@@ -73,7 +73,7 @@ test('clean seeds with every fault of the depth find nothing', () => {
   }
 });
 
-test('default seeds last a minute, ask a thousand times, and differ in size and load', () => {
+test('default seeds run a minute and 1,000 operations, and vary in cluster size and load', () => {
   const seen = { hosts: new Set(), clients: new Set(), operations: new Set(), thinking: new Set() };
   for (let seed = 1; seed <= 40; seed += 1) {
     const { hosts, workload, timing } = configure(raftScenario(), { seed });
@@ -94,18 +94,18 @@ test('default seeds last a minute, ask a thousand times, and differ in size and 
   assert.equal(asked.workload.clients, 2);
 });
 
-test('a default seed does all its operations and heals', () => {
+test('a default seed completes all its operations and recovers from its faults', () => {
   const { violation, history, simulatedMs } = simulate(raftScenario(), { seed: 3 });
   assert.equal(violation, null);
   assert.ok(history.length >= 1_000 && simulatedMs >= 60_000);
 });
 
-test('a seed of it is the same twice', () => {
+test('running a seed twice gives identical runs', () => {
   const [first, second] = [1, 2].map(() => simulate(raftScenario(), { seed: 9, ...small }));
   assert.equal(first?.traceHash, second?.traceHash);
 });
 
-test('a voter that says yes to everybody elects two leaders in a term', () => {
+test('the checkers catch two leaders in one term when a voter grants every vote', () => {
   const yes = onEffects((effect) =>
     effect.type === 'send' && effect.message.type === 'voteReply'
       ? { ...effect, message: { ...effect.message, granted: true } }
@@ -116,7 +116,7 @@ test('a voter that says yes to everybody elects two leaders in a term', () => {
   assertCaught('election-safety', () => yes, { heartbeatUs: 3_000, electionUs: 8_000 });
 });
 
-test('an acknowledgement before the entries are durable is seen to lose committed ones', () => {
+test('the checkers catch lost commits when entries are acknowledged before they are durable', () => {
   const hasty = onEffects((effect) =>
     effect.type === 'send' && effect.message.type === 'appendReply'
       ? { ...effect, after: null }
@@ -125,7 +125,7 @@ test('an acknowledgement before the entries are durable is seen to lose committe
   assertCaught('committed-survives', () => hasty);
 });
 
-test('a voter that believes every log to be as good as its own elects an incomplete leader', () => {
+test('the checkers catch a leader with missing entries when a voter skips the up-to-date log check', () => {
   const naive = onMessages((message) =>
     message.type === 'voteRequest' || message.type === 'preVoteRequest'
       ? { ...message, lastTerm: 2 ** 40 }
@@ -134,7 +134,7 @@ test('a voter that believes every log to be as good as its own elects an incompl
   assertCaught('leader-completeness', () => naive);
 });
 
-test('a vote that is forgotten at a restart is seen before it elects anybody', () => {
+test('the checkers catch a vote that is lost at a restart before it affects an election', () => {
   // Drop the vote from everything persisted, so that it is lost on every restart.
   const forgetful = onEffects((effect) =>
     effect.type === 'persist'
@@ -144,7 +144,7 @@ test('a vote that is forgotten at a restart is seen before it elects anybody', (
   assertCaught('votes', () => forgetful);
 });
 
-test('a vote that changes, or that its disk does not have, is told at once', () => {
+test('the checkers immediately catch a vote that changes or is not on disk', () => {
   const checker = votes();
   const replica = { id: 3, firstIndex: 1, termAt: () => null };
   const vow = (before: [number, number | null], after: [number, number | null]) =>
@@ -188,7 +188,7 @@ function commitOf(term: number, through: number, logs: readonly (readonly number
   return { leader, term, from: through, through, configuration, isDurableOn, candidates };
 }
 
-test('what another log could still outvote is no commit (Raft, figure 8)', () => {
+test('an entry that another log could still overwrite does not count as committed (Raft, figure 8)', () => {
   const commit = (logs: readonly (readonly number[])[]) =>
     commitment().committed?.(commitOf(4, 2, logs)) ?? null;
   const fifth = [1, 3];
@@ -197,7 +197,7 @@ test('what another log could still outvote is no commit (Raft, figure 8)', () =>
   assert.equal(commit([[1, 2], [1, 2], [1, 2], [1], [1]]), null);
 });
 
-test('a leader commits what a majority holds of its own term, not what is older', () => {
+test('a leader commits by counting replicas only for entries of its own term', () => {
   const commit = (through: number, logs: readonly (readonly number[])[]) =>
     committedSurvives().committed?.(commitOf(4, through, logs)) ?? null;
   assert.match(
@@ -226,7 +226,7 @@ test('a leader commits what a majority holds of its own term, not what is older'
   );
 });
 
-test('a leader misses nothing that was committed before its term, and voters see to that', () => {
+test('voters ensure that a leader has every entry committed before its term', () => {
   const checker = leaderCompleteness();
   const commit = commitOf(4, 3, [
     [1, 2, 4],
@@ -252,7 +252,7 @@ test('a leader misses nothing that was committed before its term, and voters see
   assert.match(vote(9, 3) ?? '', /1 voted for 3/);
 });
 
-test('a membership that changes before anything of the term is committed is seen', () => {
+test('the checkers catch a membership change before the leader has committed an entry of its term', () => {
   const { configuration } = commitOf(1, 1, [[1], [1], [1], [1], [1]]);
   const early = onEffects((effect) => {
     if (effect.type !== 'persist') return effect;
@@ -263,7 +263,7 @@ test('a membership that changes before anything of the term is committed is seen
   assertCaught('membership-changes', () => early);
 });
 
-test('a leader that takes its lease to last until it hears of another is seen', () => {
+test('the checkers catch a leader that assumes its lease lasts until it learns of another leader', () => {
   const trusting: Mutation = (raft) => ({
     ...raft,
     step: (input) => {
@@ -275,28 +275,28 @@ test('a leader that takes its lease to last until it hears of another is seen', 
   assertCaught('leases', () => trusting);
 });
 
-test('a lease that answers from before an applied write is seen', () => {
+test('the checkers catch a lease read that misses an applied write', () => {
   const early = onEffects((effect) =>
     effect.type === 'readReady' ? { ...effect, index: effect.index - 1 } : effect,
   );
   assertCaught('leases', () => early);
 });
 
-test('a voter that takes every campaign for a hand-over breaks its promise', () => {
+test('the checkers catch a voter that breaks its lease promise by treating every election as a leadership transfer', () => {
   const careless = onMessages((message) =>
     message.type === 'voteRequest' ? { ...message, transfer: true } : message,
   );
   assertCaught('promises', () => careless);
 });
 
-test('a candidate that counts refusals as votes is seen as it is elected', () => {
+test('the checkers catch a candidate that counts rejections as votes when it is elected', () => {
   const hopeful = onMessages((message) =>
     message.type === 'voteReply' ? { ...message, granted: true } : message,
   );
   assertCaught('elected-by-majority', () => hopeful, { heartbeatUs: 3_000, electionUs: 8_000 });
 });
 
-test('a replica that forgets the outgoing half of its membership is seen', () => {
+test('the checkers catch a replica that forgets the old voters of a joint configuration', () => {
   const hasty = onEffects((effect) => {
     if (effect.type !== 'configurationChanged') return effect;
     return { ...effect, configuration: { ...effect.configuration, votersOutgoing: new Set() } };
@@ -304,7 +304,7 @@ test('a replica that forgets the outgoing half of its membership is seen', () =>
   assertCaught('membership-in-force', () => hasty);
 });
 
-test('a second change of the membership behind an uncommitted change is seen', () => {
+test('the checkers catch a second membership change while the first is uncommitted', () => {
   const { configuration } = commitOf(1, 1, [[1], [1], [1], [1], [1]]);
   const changed = ({ index, term }: Entry): Entry => ({
     kind: 'configuration',
@@ -318,7 +318,7 @@ test('a second change of the membership behind an uncommitted change is seen', (
   assertCaught('one-change', () => restless);
 });
 
-test('a replica that writes entries under another term than theirs breaks log matching', () => {
+test('the checkers catch a log matching violation when a replica stores entries under the wrong term', () => {
   const blind = onEffects((effect) => {
     if (effect.type !== 'persist') return effect;
     const { term } = effect.hardState;
@@ -327,7 +327,7 @@ test('a replica that writes entries under another term than theirs breaks log ma
   assertCaught('log-matching', () => blind);
 });
 
-test('a replica that applies another command than the committed one is seen', () => {
+test('the checkers catch a replica that applies a command other than the committed one', () => {
   const garbled = (entry: Entry): Entry =>
     entry.kind === 'command' ? { ...entry, data: Uint8Array.of(0) } : entry;
   const wrong: Mutation = (raft, id) =>
@@ -339,7 +339,7 @@ test('a replica that applies another command than the committed one is seen', ()
   assertCaught('state-machine-safety', () => wrong);
 });
 
-test('a commit index that goes back is seen', () => {
+test('the checkers catch a commit index that decreases', () => {
   const forgetful = (): Mutation => {
     let writes = 0;
     return onEffects((effect) => {
@@ -352,7 +352,7 @@ test('a commit index that goes back is seen', () => {
   assertCaught('commit-never-regresses', forgetful);
 });
 
-test('a command that a forgotten session lets through twice is seen', () => {
+test('the checkers catch a command that is applied twice because its session was forgotten', () => {
   const checker = appliedOnce();
   const replica = (id: number) => ({ id, firstIndex: 1, termAt: () => null });
   assert.equal(checker.did?.(replica(1), 5, 'client-0/7'), null);
@@ -360,7 +360,7 @@ test('a command that a forgotten session lets through twice is seen', () => {
   assert.match(checker.did?.(replica(2), 9, 'client-0/7') ?? '', /was done at 5/);
 });
 
-test('a replica that answers reads without asking anybody is caught by what clients saw', () => {
+test('the client history exposes a replica that serves reads without contacting other replicas', () => {
   const rash: Mutation = (raft) => ({
     ...raft,
     step: (input) => {
@@ -372,7 +372,7 @@ test('a replica that answers reads without asking anybody is caught by what clie
   assertCaught('linearizability', () => rash);
 });
 
-test('no lease holds over the sleep of its host, and a clock that misses the sleep is caught', () => {
+test('a lease does not survive a suspend of its host, and the checkers catch a clock that misses the suspend', () => {
   const sleeping = (seed: number, mutate: Mutation) => {
     const scenario = raftScenario({ mutate, checks: 'leases' });
     return simulate({ ...scenario, faults: ['suspend'] }, { seed, ...small });

@@ -24,7 +24,7 @@ import { assertFound, planted } from './planted.ts';
 
 const SEEDS = 300;
 
-test('a queue pair goes from state to state as the verbs let it', () => {
+test('a simulated queue pair makes only the state transitions that the verbs API allows', () => {
   const states = ['RESET', 'INIT', 'RTR', 'RTS', 'SQD', 'SQE', 'ERROR'] as const;
   const legal: Readonly<Record<QueuePairState, string>> = {
     RESET: 'RESET INIT ERROR',
@@ -93,7 +93,7 @@ const chunk = ({ from, to }: Wired, seq: number, pages: readonly number[]): Work
 const typesOf = (events: readonly QueuePairEvent[]): string[] =>
   events.map((event) => (event.type === 'completed' ? event.status : event.type));
 
-test('pages are in their places when the doorbell behind them is heard', () => {
+test('pages are already in memory when the doorbell that follows them is received', () => {
   const pair = wired();
   const { world, ours, theirs, from, to, heard, told } = pair;
   from.memory.write(3, 7);
@@ -109,7 +109,7 @@ test('pages are in their places when the doorbell behind them is heard', () => {
   assert.deepEqual(typesOf(told), ['ok']);
 });
 
-test('without a receive the sender waits, tries again, and gives up in the end', () => {
+test('without a posted receive the sender waits, retries and finally fails', () => {
   const pair = wired();
   const { world, ours, theirs, heard, told } = pair;
   ours.postSend(chunk(pair, 1, [0]));
@@ -126,7 +126,7 @@ test('without a receive the sender waits, tries again, and gives up in the end',
   assert.equal(ours.state, 'ERROR');
 });
 
-test('what left before its queue pair failed lands all the same, unless the other end takes none', () => {
+test('a write sent before its queue pair failed still arrives, unless the remote queue pair has failed too', () => {
   const late = wired();
   late.from.memory.write(5, 9);
   late.ours.postSend(chunk(late, 1, [5]));
@@ -145,7 +145,7 @@ test('what left before its queue pair failed lands all the same, unless the othe
   assert.deepEqual(typesOf(drained.heard), ['flushed']);
 });
 
-test('a write under a key that was revoked ends both queue pairs and is written nowhere', () => {
+test('a write with a revoked key fails both queue pairs and changes no memory', () => {
   const pair = wired();
   pair.from.memory.write(0, 3);
   pair.to.isRegistered = false;
@@ -156,7 +156,7 @@ test('a write under a key that was revoked ends both queue pairs and is written 
   assert.equal(pair.to.memory.read(0), 0);
 });
 
-test('a way that is cut for long exhausts the retries, one that heals soon does not', () => {
+test('a long network partition exhausts the retries, and a short one does not', () => {
   const pair = wired();
   pair.theirs.postReceive();
   pair.world.network.cut([0], false, 1);
@@ -171,7 +171,7 @@ test('a way that is cut for long exhausts the retries, one that heals soon does 
   assert.equal(typesOf(pair.told)[1], 'retriesExhausted');
 });
 
-test('clean seeds find nothing, guests move, and a seed is the same run twice', () => {
+test('VMs migrate over simulated RDMA without a violation, and a seed gives the same run twice', () => {
   let moved = 0;
   for (let seed = 1; seed <= 100; seed += 1) {
     const { violation, sometimes } = simulate(rdmaScenario(), { seed });
@@ -202,7 +202,7 @@ function muted<T extends object>(owner: T, method: keyof T, run: () => void): vo
   planted(owner, method, () => (() => {}) as never, run);
 }
 
-test('a round that counts as landed once it has left is caught', () => {
+test('the checkers catch a round that counts as delivered as soon as it is sent', () => {
   assertCaught(
     'rdma-landings',
     /counts as landed/,
@@ -212,7 +212,7 @@ test('a round that counts as landed once it has left is caught', () => {
   );
 });
 
-test('a sender that ignores its credit is caught', () => {
+test('the checkers catch a sender that ignores its flow-control credit', () => {
   assertCaught(
     'rdma-credits',
     /beyond a window/,
@@ -222,18 +222,18 @@ test('a sender that ignores its credit is caught', () => {
   );
 });
 
-test('a region that is given back while its card has work is caught', () => {
+test('the checkers catch a memory region that is released while the NIC still has work on it', () => {
   assertCaught('rdma-regions', /given back/, RdmaNic.prototype, 'destroy', () => () => {});
 });
 
-test('a chunk that goes another way at once when its own end failed is caught, by each who looks', () => {
+test('two checkers each catch a chunk that is resent on another path as soon as the local queue pair fails', () => {
   const plant = (checker: string, pattern: RegExp): void =>
     assertCaught(checker, pattern, LinkSendCore.prototype, 'bind', () => () => {});
   plant('rdma-paths', /after its own copy/);
   muted(RdmaPaths.prototype, 'placed', () => plant('rdma-writes', /over something newer/));
 });
 
-test('a round that does not wait for the card of the round before is caught', () => {
+test('the checkers catch a round that starts before the NIC has finished the previous round', () => {
   muted(PageBatches.prototype, 'endZeroCopy', () => {
     assertCaught(
       'rdma-paths',
@@ -245,7 +245,7 @@ test('a round that does not wait for the card of the round before is caught', ()
   });
 });
 
-test('a key that outlives its session is caught by a late write', () => {
+test('a memory key that outlives its session is caught through a late write', () => {
   muted(RdmaNic.prototype, 'destroy', () => {
     assertCaught(
       'rdma-writes',

@@ -21,7 +21,7 @@ function kindsOf({ faults }: FaultPlan): string[] {
   return faults.map(({ kind }) => kind).sort();
 }
 
-test('a plan shrinks to the faults that matter, in about a hundred runs', () => {
+test('a fault plan shrinks to the faults that cause the failure, in about 100 runs', () => {
   const fails = (plan: FaultPlan) =>
     ['crash', 'pause'].every((kind) => kindsOf(plan).includes(kind));
   for (let seed = 1; seed <= 10; seed += 1) {
@@ -32,7 +32,7 @@ test('a plan shrinks to the faults that matter, in about a hundred runs', () => 
   }
 });
 
-test('faults that only delay the run give way to one fault at another time', () => {
+test('shrinking replaces faults that only delay the run with one fault at a different time', () => {
   // A crash must hit a certain half second, which every other fault delays.
   const fails = ({ faults }: FaultPlan) =>
     faults.some(({ kind, atUs }) => kind === 'crash' && Math.floor(atUs / 5e5) === faults.length);
@@ -42,13 +42,13 @@ test('faults that only delay the run give way to one fault at another time', () 
   }
 });
 
-test('noise that matters stays, and the rest goes', () => {
+test('shrinking keeps the network noise that the failure needs, and removes all other faults', () => {
   const { plan } = shrunk(SHAPE, 1, ({ network }) => network.lossPermyriad > 0);
   assert.equal(faultCount(plan), 1);
   assert.ok(plan.network.lossPermyriad > 0);
 });
 
-test('a shrunk plan keeps a fault of every model', () => {
+test('a shrunk plan keeps a fault of every fault model', () => {
   const { plan } = shrunk({ ...SHAPE, models: [['crash'], ['loss']] }, 1, () => true);
   assert.deepEqual(kindsOf(plan), ['crash', 'loss']);
 });

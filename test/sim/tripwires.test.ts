@@ -31,7 +31,7 @@ const reaches: readonly [string, () => unknown][] = [
 ];
 
 for (const [index, [what, reach]] of reaches.entries()) {
-  test(`${what} throws while the world steps, naming the caller (${index})`, () => {
+  test(`${what} throws during a simulation step, and the error names the caller (${index})`, () => {
     assert.throws(
       () => withTripwires(reach),
       (error: TripwireError) => {
@@ -45,7 +45,7 @@ for (const [index, [what, reach]] of reaches.entries()) {
   });
 }
 
-test('outside of a step everything works as ever', () => {
+test('guarded functions work normally outside a simulation step', () => {
   assert.ok(user.savedNow() > 1_600_000_000_000);
   assert.ok(user.makeDate() instanceof Date);
   assert.equal(typeof user.askBigHrtime(), 'bigint');
@@ -53,12 +53,12 @@ test('outside of a step everything works as ever', () => {
   assert.ok(String(user.readNamedImport()).includes('savedNow'));
 });
 
-test('arithmetic on given dates stays legal', () => {
+test('arithmetic on explicit dates is allowed during a simulation step', () => {
   const text = withTripwires(() => new Date(86_400_000).toISOString());
   assert.equal(text, '1970-01-02T00:00:00.000Z');
 });
 
-test('a behaviour that asks the time is a violation of the run, and one that is async too', () => {
+test('an actor behaviour that reads the real clock, or is async, fails the run', () => {
   const run = (behavior: () => unknown) =>
     simulate(
       {

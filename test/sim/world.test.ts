@@ -9,7 +9,7 @@ import { TraceHash } from '../../sim/world/trace-hash.ts';
 
 const world = (): World => new World({ seed: 1, plan: calmPlan, hosts: ['a', 'b'], clients: [] });
 
-test('events come by time, and by order of scheduling at one time', () => {
+test('events run in time order, and simultaneous events in the order they were scheduled', () => {
   const one = world();
   const seen: string[] = [];
   const at = (atUs: number, name: string): void => {
@@ -30,7 +30,7 @@ test('events come by time, and by order of scheduling at one time', () => {
   assert.equal(one.nowUs, 10);
 });
 
-test('a heap of many events comes out in order', () => {
+test('the event heap returns many events in order', () => {
   const one = world();
   const chance = new Xoshiro('heap');
   let lastUs = 0;
@@ -45,7 +45,7 @@ test('a heap of many events comes out in order', () => {
   assert.equal(one.events, 5_000);
 });
 
-test('chance is the same bit for bit everywhere, even, and of one label only', () => {
+test('random numbers are bit-exact across platforms, uniform, and independent for each label', () => {
   const stream = new Xoshiro('1 net');
   const drawn = Array.from({ length: 4 }, () => stream.below(1_000_000));
   assert.deepEqual(drawn, EXPECTED_DRAWS);
@@ -67,7 +67,7 @@ test('chance is the same bit for bit everywhere, even, and of one label only', (
 /** From an independent implementation in another language. */
 const EXPECTED_DRAWS = [698681, 535595, 399290, 654486];
 
-test('the hash tells values apart, and does not mind the order of keys', () => {
+test('the hash distinguishes different values, and ignores the order of keys', () => {
   const of = (value: unknown): string => {
     const hash = new TraceHash();
     hash.value(value);
@@ -107,7 +107,7 @@ test('the hash tells values apart, and does not mind the order of keys', () => {
   assert.equal(new Set(hashes).size, hashes.length);
 });
 
-test('a crash ends what was under way, and a restart begins again', () => {
+test('a host crash cancels its pending work, and a restart starts the host afresh', () => {
   const one = world();
   const [host] = one.hosts;
   assert.ok(host !== undefined);
@@ -122,7 +122,7 @@ test('a crash ends what was under way, and a restart begins again', () => {
   assert.deepEqual(seen, ['of the second life']);
 });
 
-test('a paused host does later what it missed, in order', () => {
+test('a paused host processes the events it missed in order when it resumes', () => {
   const one = world();
   const [host] = one.hosts;
   assert.ok(host !== undefined);
@@ -152,7 +152,7 @@ test('the monotonic clock drifts, the wall clock also jumps, and timers follow t
   assert.deepEqual(fired, [2_000]);
 });
 
-test('a clock stays wrong while one of its faults holds, whichever began first', () => {
+test('a clock stays wrong while any of its overlapping faults is active, whichever began first', () => {
   const one = world();
   const [host] = one.hosts;
   assert.ok(host !== undefined);
@@ -168,7 +168,7 @@ test('a clock stays wrong while one of its faults holds, whichever began first',
 
 const small = { timing: { chaosUs: 10_000_000 }, workload: { operations: 150 } };
 
-test('a run of one seed is the same in every run, another seed is another run', () => {
+test('the same seed gives the same run, and a different seed a different run', () => {
   const scenario = registerScenario(correctRegister);
   const first = simulate(scenario, { seed: 5, ...small });
   const again = simulate(scenario, { seed: 5, ...small });
@@ -179,7 +179,7 @@ test('a run of one seed is the same in every run, another seed is another run', 
   assert.ok(first.history.length >= 150);
 });
 
-test('the hash of a run depends on no directory, time zone, locale or process', () => {
+test('the hash of a run is independent of directory, time zone, locale and process', () => {
   const sim = new URL('../../sim/index.js', import.meta.url).href;
   const register = new URL('../../sim/scenarios/register.js', import.meta.url).href;
   const program = `
@@ -196,7 +196,7 @@ test('the hash of a run depends on no directory, time zone, locale or process', 
   assert.equal(elsewhere.stdout.trim(), here, elsewhere.stderr);
 });
 
-test('a register that asks one replica instead of a majority is caught by its clients history', () => {
+test('the client history exposes a register that reads one replica instead of a quorum', () => {
   const broken = registerScenario({ ...correctRegister, quorum: () => 1 });
   for (let seed = 1; seed <= 30; seed += 1) {
     const { violation } = simulate(broken, { seed, ...small });
@@ -207,7 +207,7 @@ test('a register that asks one replica instead of a majority is caught by its cl
   assert.fail('not one of 30 seeds found it');
 });
 
-test('an actor that writes to a message which others hold too is caught', () => {
+test('an actor that mutates a message shared with other actors is caught', () => {
   const scribbler: Scenario = {
     name: 'scribbler',
     hosts: 2,
@@ -227,7 +227,7 @@ test('an actor that writes to a message which others hold too is caught', () => 
   assert.match(violation.message, /read only property 'count'/);
 });
 
-test('a run that never recovers is stuck, and one that cannot by design says so', () => {
+test('a run that never recovers is reported as stuck, unless it declares that it cannot recover by design', () => {
   const deaf = {
     name: 'deaf',
     hosts: 1,

@@ -74,7 +74,7 @@ for (const { name, open } of ARMS) {
       text(await ask<Uint8Array>((done) => disk.readAt(file, 0, 1_000_000, done)));
 
     it(
-      'reads what was written, fewer bytes at the end, none where no file is',
+      'reads back written data, with a short read at the end of a file and no bytes from a missing file',
       using(async (disk, ask) => {
         await write(ask, disk, 'log/a', 0, 'hello');
         await write(ask, disk, 'log/a', 3, 'p me');
@@ -92,7 +92,7 @@ for (const { name, open } of ARMS) {
     );
 
     it(
-      'puts zeros between the end of a file and a write behind it, and after a longer truncation',
+      'fills with zeros the gap before a write past the end, and a file extended by truncate',
       using(async (disk, ask) => {
         await write(ask, disk, 'a', 3, 'x');
         assert.equal(await read(ask, disk, 'a'), '\0\0\0x');
@@ -105,7 +105,7 @@ for (const { name, open } of ARMS) {
     );
 
     it(
-      'renames over what is there, and goes on with the renamed file',
+      'replaces an existing file on rename, and keeps using the renamed file',
       using(async (disk, ask) => {
         await write(ask, disk, 'log/old', 0, 'old bytes');
         await write(ask, disk, 'log/new.tmp~', 0, 'new');
@@ -125,7 +125,7 @@ for (const { name, open } of ARMS) {
     );
 
     it(
-      'lists files by prefix, sorted, with their sizes; removing what is not there succeeds',
+      'lists files by prefix, sorted and with sizes, and removes a missing file without an error',
       using(async (disk, ask) => {
         const list = (prefix: string): Promise<readonly DiskFile[]> =>
           ask((done) => disk.list(prefix, done));
@@ -155,7 +155,7 @@ for (const { name, open } of ARMS) {
     );
 
     it(
-      'completes in the order in which it was asked',
+      'completes requests in the order they were submitted',
       using(async (disk, ask) => {
         const order: number[] = [];
         const tell = (id: number) => () => order.push(id);
@@ -173,7 +173,7 @@ for (const { name, open } of ARMS) {
     );
 
     it(
-      'writes with a sync right behind them what was said, whatever happens to the file between',
+      'stores the right data for a write followed at once by a sync, across other operations on the file',
       using(async (disk, ask) => {
         const pair = (file: string, at: number, what: string): Promise<void> =>
           ask((done) => {
@@ -202,7 +202,7 @@ for (const { name, open } of ARMS) {
     );
 
     it(
-      'keeps many more files in use than it keeps open',
+      'works with many more files than it keeps open',
       using(async (disk, ask) => {
         for (let at = 0; at < 150; at += 1) await write(ask, disk, `f/${at}`, 0, `${at}`);
         for (let at = 0; at < 150; at += 1) {
@@ -213,7 +213,7 @@ for (const { name, open } of ARMS) {
   });
 }
 
-it('a disk whose directory is a file says so, with errno and hint', async () => {
+it('a disk whose directory is a regular file fails with the errno and a hint', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-disk-'));
   try {
     writeFileSync(join(directory, 'file'), 'x');
@@ -230,7 +230,7 @@ it('a disk whose directory is a file says so, with errno and hint', async () => 
   }
 });
 
-it('a name that leads out of the directory is a bug, not a file', () => {
+it('a file name that escapes the directory is treated as a programming error', () => {
   const disk = new NodeDisk('/tmp/dwcp-never-made');
   for (const bad of ['../a', 'a/../b', '/a', 'a/b/c', '', '.', '..', 'a/..', 'a b']) {
     assert.throws(() => disk.remove(bad, () => {}), /not the name/);

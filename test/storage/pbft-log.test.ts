@@ -14,7 +14,7 @@ function twoWrites(): { readonly bytes: Uint8Array; readonly second: number } {
   return { bytes: Uint8Array.of(...first, ...second), second: first.length };
 }
 
-test('a last write that was cut short anywhere costs only what it did not bring', () => {
+test('truncating the last write at any point loses only the records that were not fully written', () => {
   const { bytes, second } = twoWrites();
   for (let length = second; length <= bytes.length; length += 1) {
     for (const cut of [bytes.slice(0, length), padded(bytes.slice(0, length), bytes.length)]) {
@@ -25,7 +25,7 @@ test('a last write that was cut short anywhere costs only what it did not bring'
   }
 });
 
-test('a last write is torn, not damaged, whichever of its sectors reached the disk', () => {
+test('a partial last write counts as torn, not corrupt, whichever of its sectors reached the disk', () => {
   const records = [700, 30, 900].map((length) => new Uint8Array(length).fill(7));
   for (let firstBytes = 1; firstBytes <= 512; firstBytes += 1) {
     const first = encodeWrite(0, [new Uint8Array(firstBytes).fill(5)]);
@@ -39,18 +39,18 @@ test('a last write is torn, not damaged, whichever of its sectors reached the di
   }
 });
 
-test('a blank sector in a checkpoint is damage, although no write follows', () => {
+test('a blank sector in a checkpoint counts as corruption, even if no write follows', () => {
   const checkpoint = encodeWrite(0, [new Uint8Array(2000).fill(7)]);
   assert.equal(decodeWrites(checkpoint.fill(0, 512, 1024)).isDamaged, true);
 });
 
-test('a bit that turned in the last write is damage', () => {
+test('a flipped bit in the last write counts as corruption', () => {
   const { bytes } = twoWrites();
   bytes.set([0x7f], bytes.length - 1);
   assert.equal(decodeWrites(bytes).isDamaged, true);
 });
 
-test('a bit that turned under a later write is never taken for the end', () => {
+test('a flipped bit before a later write is never mistaken for the end of the log', () => {
   const { bytes, second } = twoWrites();
   for (let at = 16; at < second; at += 1) {
     const damaged = bytes.slice();
@@ -59,7 +59,7 @@ test('a bit that turned under a later write is never taken for the end', () => {
   }
 });
 
-test('what was written is there after a power loss, and a checkpoint takes the place of all before', () => {
+test('written records survive a power loss, and a checkpoint replaces all earlier records', () => {
   const world = new World({ seed: 1, plan: calmPlan, hosts: ['a'], clients: [] });
   const host = world.hostNamed('a');
   const open = (): OpenedPbftLog => {

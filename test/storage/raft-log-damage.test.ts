@@ -99,7 +99,7 @@ function judged(disk: TestDisk, whole: Restored, what: string): string {
   return isMissing ? 'ambiguous' : damagedIndex === null ? 'whole' : 'whole, suspicious';
 }
 
-describe('a log of which every byte was damaged', () => {
+describe('a Raft log corrupted at each byte in turn', () => {
   let disk = new TestDisk();
   let whole: Restored;
   before(() => {
@@ -124,7 +124,7 @@ describe('a log of which every byte was damaged', () => {
     return seen;
   };
 
-  it('flipped: refused, ambiguous at the last batch, or whole', () => {
+  it('with a flipped bit is rejected, reported as ambiguous in the last batch, or read intact', () => {
     const seen = outcomes((bytes, at) => {
       bytes[at] = (bytes[at] ?? 0) ^ (1 << (at % 8));
       return bytes;
@@ -140,12 +140,12 @@ describe('a log of which every byte was damaged', () => {
     assert.ok((seen.get('refused') ?? 0) > 500, `${seen.get('refused')}`);
   });
 
-  it('cut: refused, whatever was cut away', () => {
+  it('is rejected wherever a file is truncated', () => {
     const seen = outcomes((bytes, at) => bytes.slice(0, at));
     assert.deepEqual([...seen.keys()].sort(), ['refused', 'vote damaged', 'whole']);
   });
 
-  it('removed: no file is missed in silence', () => {
+  it('never lets a deleted file go unnoticed', () => {
     const seen = [...disk.files.keys()].map((name) => {
       const copy = disk.copy();
       copy.files.delete(name);
@@ -162,7 +162,7 @@ describe('a log of which every byte was damaged', () => {
     ]);
   });
 
-  it('a vote whose both copies are damaged is never trusted again, though it is written again', () => {
+  it('a vote with both copies corrupt stays marked as damaged, even after the state is rewritten', () => {
     const copy = disk.copy();
     for (const at of [40, 4096 + 40]) {
       const file = copy.files.get('raft/state');
@@ -177,7 +177,7 @@ describe('a log of which every byte was damaged', () => {
     assert.equal(voteDamaged, true);
   });
 
-  it('is refused to another replica and another group, by name and offset', () => {
+  it('a log opened by another replica or another cluster is rejected with the file name and offset', () => {
     for (const who of [
       { ...identity, replica: 1 },
       { ...identity, group: 'others' },
@@ -195,7 +195,7 @@ describe('a log of which every byte was damaged', () => {
   });
 });
 
-it('without room a log is neither opened nor damaged', () => {
+it('on a full disk a log fails to open and is not corrupted', () => {
   const disk = new TestDisk();
   disk.errno = 'ENOSPC';
   const refused = openOn(disk);

@@ -62,7 +62,7 @@ const record: fc.Arbitrary<LogRecord> = fc.oneof(
   })),
 );
 
-test('the sum is CRC32C, whole, in parts and at any place', () => {
+test('the checksum is CRC32C, whether computed at once, incrementally or at any offset', () => {
   // RFC 3720, B.4.
   const ascending = Uint8Array.from({ length: 32 }, (_, at) => at);
   assert.equal(crc32c(new Uint8Array(32), 0, 32), 0x8a9136aa);
@@ -78,7 +78,7 @@ test('the sum is CRC32C, whole, in parts and at any place', () => {
   );
 });
 
-test('what is written is read, wherever it stands, and nowhere else', () => {
+test('an encoded record decodes at the position it was written for, and at no other', () => {
   fc.assert(
     fc.property(fc.array(record, { maxLength: 6 }), fc.nat(2 ** 20), (records, sector) => {
       const offset = sector * 512;
@@ -106,7 +106,7 @@ test('what is written is read, wherever it stands, and nowhere else', () => {
   );
 });
 
-test('a batch is read back in its place', () => {
+test('a batch decodes at the position where it was written', () => {
   fc.assert(
     fc.property(fc.array(record, { maxLength: 6 }), (records) => {
       const to = new ByteWriter(16);
@@ -129,7 +129,7 @@ function survives(read: () => unknown): void {
   }
 }
 
-test('no bytes make a decoder do anything but answer or refuse', () => {
+test('decoders return a value or reject the input for arbitrary bytes', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 2000 }), fc.nat(2000), (bytes, at) => {
       const options = { file: 'f', sequence: 1, from: 0, nextBatch: 1, fileBytes: 0 };
@@ -145,7 +145,7 @@ test('no bytes make a decoder do anything but answer or refuse', () => {
   );
 });
 
-test('no content behind a good sum does either', () => {
+test('decoders return a value or reject the input for arbitrary content with a valid checksum', () => {
   const body = fc.uint8Array({ maxLength: 300 });
   fc.assert(
     fc.property(body, fc.nat(8), (bytes, kind) => {
@@ -164,7 +164,7 @@ test('no content behind a good sum does either', () => {
   );
 });
 
-test('a newer version is told from damage', () => {
+test('a newer format version is distinguished from corruption', () => {
   const header = writeFileHeader(MAGIC_SEGMENT, identity, (to) => to.u64(1));
   header[4] = 2;
   const to = new ByteWriter(16);

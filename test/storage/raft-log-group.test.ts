@@ -8,7 +8,7 @@ function propose(group: Group, count: number): void {
     group.leader?.propose(`c${group.nextRequest()}`.repeat(300));
 }
 
-test('power lost under all replicas in the middle of a batch: nothing acknowledged is lost, all go on', () => {
+test('when all replicas lose power during a batch, no acknowledged entry is lost and all recover', () => {
   let damaged = 0;
   let unanimous = 0;
   let acknowledged = 0;
@@ -37,7 +37,7 @@ test('power lost under all replicas in the middle of a batch: nothing acknowledg
   assert.ok(acknowledged > 100, `${acknowledged} acknowledged`);
 });
 
-test('a bit flipped in the last synced record of one of three loses nothing', () => {
+test('a flipped bit in the last synced record of one of three replicas loses no data', () => {
   const outcomes = new Set<string>();
   for (let seed = 1; seed <= 45; seed += 1) {
     const group = new Group(seed);

@@ -174,7 +174,7 @@ const withReopen = acts.map((list): readonly Act[] => [
   { act: 'reopen' },
 ]);
 
-test('a log on the simulated disk gives back what a dumb model has', async () => {
+test('a Raft log on the simulated disk matches a simple reference model', async () => {
   await fc.assert(
     fc.asyncProperty(withReopen, fc.nat(), async (list, seed) => {
       const world = new World({ seed, plan: calmPlan, hosts: ['h'], clients: [] });
@@ -196,7 +196,7 @@ test('a log on the simulated disk gives back what a dumb model has', async () =>
   );
 });
 
-test('a log on files gives back what a dumb model has', async () => {
+test('a Raft log on real files matches a simple reference model', async () => {
   await fc.assert(
     fc.asyncProperty(withReopen, async (list) => {
       const directory = mkdtempSync(join(tmpdir(), 'dwcp-log-'));

@@ -4,7 +4,7 @@ import { founder } from '../../src/raft.ts';
 import type { Batch } from '../../src/storage/raft-log/formats/batch-format.ts';
 import { Replay } from '../../src/storage/raft-log/replay.ts';
 
-test("an own snapshot that the leader's overtook while it was saved does not count", () => {
+test("replay ignores a local snapshot that the leader's snapshot superseded while it was being saved", () => {
   const { snapshot } = founder([1, 2, 3]);
   const replay = new Replay({
     last: snapshot,

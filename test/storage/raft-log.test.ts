@@ -31,13 +31,13 @@ function again(disk: TestDisk): Restored {
   return opened(open(disk, () => disk.run())).restored;
 }
 
-test('a new log starts from the founding state, however often it is opened', () => {
+test('a new log starts from the bootstrap state, however often it is opened', () => {
   const { disk, log } = fresh();
   assert.deepEqual(log.restored, initialState);
   assert.deepEqual(again(disk), initialState);
 });
 
-test('every kind of entry, the term, the vote and the commit come back', () => {
+test('every kind of entry, the term, the vote and the commit index are restored on reopening', () => {
   const { disk, log } = fresh();
   const voters = new Set([1, 2, 9_007_199_254_740_991]);
   const entries: readonly Entry[] = [
@@ -64,7 +64,7 @@ test('every kind of entry, the term, the vote and the commit come back', () => {
   assert.equal(restored.damagedIndex, null);
 });
 
-test('an entry replaces everything from its index on', () => {
+test('writing an entry replaces all entries from its index on', () => {
   const { disk, log } = fresh();
   log.write(
     persist(
@@ -76,7 +76,7 @@ test('an entry replaces everything from its index on', () => {
   assert.equal(print(again(disk).entries), '1@1 2@1 3@2');
 });
 
-test('writes that wait while a sync runs share the next one', () => {
+test('writes that queue up during a sync share the next sync', () => {
   const { disk, log } = fresh();
   disk.counts.clear();
   const order: number[] = [];
@@ -93,7 +93,7 @@ test('writes that wait while a sync runs share the next one', () => {
   assert.equal(again(disk).entries.length, 50);
 });
 
-test('a large batch is written once, and room for short ones is written ahead of them', () => {
+test('a large batch is written once, and space is preallocated for small batches', () => {
   const { disk, log } = fresh();
   const grownBy = (bytes: number, index: number): readonly (number | undefined)[] => {
     disk.counts.clear();
@@ -107,7 +107,7 @@ test('a large batch is written once, and room for short ones is written ahead of
   assert.equal(again(disk).entries.length, index);
 });
 
-test('a term is durable before an entry of it is written', () => {
+test('a term is durable before any entry of that term is written', () => {
   const { disk, log } = fresh();
   const before = disk.copy();
   log.write(persist(state(7, 1), [command(1, 7)]));
@@ -120,7 +120,7 @@ test('a term is durable before an entry of it is written', () => {
   assert.equal(again(torn).voteDamaged, true);
 });
 
-test('segments follow one another, and compaction drops those that only hold what is compacted', () => {
+test('segments rotate, and compaction deletes those that contain only compacted entries', () => {
   const { disk, log } = fresh();
   const segments = (): string[] => [...disk.files.keys()].filter((name) => name.endsWith('.log'));
   for (let index = 1; index <= 40; index += 1) {
@@ -147,7 +147,7 @@ test('segments follow one another, and compaction drops those that only hold wha
   assert.ok(!segments().includes('raft/000000000001.log'));
 });
 
-test('a snapshot is received in pieces, goes on after a restart, and replaces the log', () => {
+test('a snapshot is received in pieces, resumes after a restart, and replaces the log', () => {
   const { disk, log } = fresh();
   const run = (): void => disk.run();
   log.write(persist(state(2), [command(1, 1), command(2, 1)]));
@@ -184,7 +184,7 @@ test('a snapshot is received in pieces, goes on after a restart, and replaces th
   assert.deepEqual(part, data.slice(990, 1010));
 });
 
-test('received bytes that are not what their name says are told', () => {
+test('a received snapshot whose bytes do not match its identifier is reported', () => {
   const { disk, log } = fresh();
   const data = new TextEncoder().encode('the right bytes');
   const snapshot = snapshotOf(20, 2, data);
@@ -202,7 +202,7 @@ test('received bytes that are not what their name says are told', () => {
   assert.equal(verify(), true);
 });
 
-test('after one write failed nothing completes well any more', () => {
+test('after one failed write, every later operation fails', () => {
   const { disk, log } = fresh();
   disk.errno = 'ENOSPC';
   const refused = log.write(persist(state(0), [command(1, 0)]));
@@ -214,7 +214,7 @@ test('after one write failed nothing completes well any more', () => {
   assert.equal(again(disk).entries.length, 0);
 });
 
-test('a closed log has done what was asked before, and does nothing more', () => {
+test('closing a log completes earlier requests and runs no later ones', () => {
   const { disk, log } = fresh();
   const answers: string[] = [];
   log.log.write(persist(state(0), [command(1, 0)]), ({ ok }) => answers.push(`write ${ok}`));
@@ -234,7 +234,7 @@ function simulated(seed: number): readonly [SimHost, () => void] {
   return [host, () => world.run(world.nowUs + 1_000_000)];
 }
 
-test('power lost in the middle of a batch: what was acknowledged is there, the rest whole or not at all', () => {
+test('after a power loss during a batch, acknowledged entries survive and the rest is complete or absent', () => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 150; seed += 1) {
     const [host, run] = simulated(seed);
@@ -260,7 +260,7 @@ test('power lost in the middle of a batch: what was acknowledged is there, the r
   assert.deepEqual([...seen].sort(), ['2 false', '2 true', '5 true']);
 });
 
-test('a write that lands elsewhere is never taken for what belongs there', () => {
+test('a misdirected write is never mistaken for the data that belongs at that position', () => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 120; seed += 1) {
     const [host, run] = simulated(seed);
@@ -287,7 +287,7 @@ test('a write that lands elsewhere is never taken for what belongs there', () =>
   assert.ok(seen.has('refused'), [...seen].join(', '));
 });
 
-test('after a failed sync the next life writes again what only the kernel remembers', () => {
+test('after a failed sync, reopening the log rewrites data that is only in the page cache', () => {
   // Preallocate enough that the file need not grow, so the sync that fails is that of the batch or
   // the vote.
   const roomy = { growthBytesMin: 8192 };

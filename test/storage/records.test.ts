@@ -45,7 +45,7 @@ test('power lost during a put leaves the old record or the new one', () => {
   assert.deepEqual([...seen].sort(), ['a false', 'b false', 'b true']);
 });
 
-test('a record may be of anything that a guest may be called', () => {
+test('a record can be stored under any valid VM name', () => {
   const world = new World({ seed: 1, plan: calmPlan, hosts: ['h'], clients: [] });
   const [host] = world.hosts;
   assert.ok(host);

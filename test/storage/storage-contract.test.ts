@@ -70,7 +70,7 @@ for (const arm of ARMS) {
     };
 
     it(
-      'lists what was put, by prefix and in key order',
+      'lists stored records by prefix, in key order',
       using(async (storage) => {
         await ask<void>((done) => storage.put('fence/b', bytes('2'), done));
         await ask<void>((done) => storage.put('fence/a', bytes('1'), done));
@@ -87,7 +87,7 @@ for (const arm of ARMS) {
     );
 
     it(
-      'replaces a record and forgets a removed one, twice without complaint',
+      'replaces and removes a record, and removing it twice is no error',
       using(async (storage) => {
         await ask<void>((done) => storage.put('guest/vm1', bytes('old'), done));
         await ask<void>((done) => storage.put('guest/vm1', bytes('new'), done));
@@ -134,7 +134,7 @@ describe('records on disk', () => {
   );
 
   it(
-    'leave nothing of a put that a crash cut short',
+    'leave no trace of a put that a crash interrupted',
     inDirectory(async (directory) => {
       const first = await FileStorage.open(directory);
       await ask<void>((done) => first.put('fence/m1', bytes('fenced'), done));
@@ -159,7 +159,7 @@ describe('records on disk', () => {
   );
 
   it(
-    'are called damaged when any byte of them was flipped or cut',
+    'are reported as corrupt if any byte is flipped or the file is truncated',
     inDirectory(async (directory) => {
       const storage = await FileStorage.open(directory);
       await ask<void>((done) => storage.put('fence/m1', bytes('value'), done));
@@ -199,7 +199,7 @@ describe('records on disk', () => {
   );
 
   it(
-    'answer with the path and a hint when the directory cannot be used',
+    'fail with the path and a hint when the directory is unusable',
     inDirectory(async (directory) => {
       const file = join(directory, 'plain-file');
       writeFileSync(file, '');

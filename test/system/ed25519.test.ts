@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { ed25519, rawPublicKey } from '../../src/system/ed25519.ts';
 import { promised } from '../../src/util/promised.ts';
 
-test('every list of checks is answered in its order, the empty list too', async () => {
+test('a batch of signature verifications returns its results in order, also for an empty batch', async () => {
   const { privateKey } = generateKeyPairSync('ed25519');
   const keys = ed25519({ privateKey, publicKeys: [rawPublicKey(privateKey)] });
   const statement = Uint8Array.of(1);

@@ -27,7 +27,7 @@ const POLICIES: readonly CodecPolicy[] = [
   { kind: 'adaptive' },
 ];
 
-test('random and zero pages arrive bit-exact under every policy, and cost no more than three per cent', async () => {
+test('random and zero pages arrive bit-exact under every codec policy, with at most 3% overhead', async () => {
   for (const policy of POLICIES) {
     const pair = await pairUp({ streams: 3 });
     try {
@@ -43,7 +43,7 @@ test('random and zero pages arrive bit-exact under every policy, and cost no mor
   }
 });
 
-test('of huge pages only the small pages that changed go again', async (t) => {
+test('only the changed small pages of a huge page are resent', async (t) => {
   const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
   t.after(() => world.close());
   world.write(0, randomBytes(8 * MIB));
@@ -54,7 +54,7 @@ test('of huge pages only the small pages that changed go again', async (t) => {
   assert.equal(second.pendingPages, 0);
 });
 
-test('one bit anywhere in a page of a huge page makes that page go again', async (t) => {
+test('changing any one bit in a small page of a huge page causes that page to be resent', async (t) => {
   const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
   t.after(() => world.close());
   const bytes = randomBytes(8 * MIB);
@@ -67,7 +67,7 @@ test('one bit anywhere in a page of a huge page makes that page go again', async
   assert.ok((await world.send()).duplicatePages <= 1);
 });
 
-test('a page of a huge page that returns to its old content goes again, whichever way the new content went', async (t) => {
+test('a small page of a huge page that reverts to its old content is resent, however the new content was sent', async (t) => {
   const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
   t.after(() => world.close());
   const old = randomBytes(8 * MIB);
@@ -85,7 +85,7 @@ test('a page of a huge page that returns to its old content goes again, whicheve
   }
 });
 
-test('text takes a fraction of its bytes, and counts as compressed', async () => {
+test('text pages are sent in a fraction of their size, and are counted as compressed', async () => {
   for (const policy of POLICIES.slice(0, 3)) {
     const world = await World.start(policy);
     try {
@@ -100,7 +100,7 @@ test('text takes a fraction of its bytes, and counts as compressed', async () =>
   }
 });
 
-test('over a slow wire an adaptive link compresses what compresses, and stays within its memory', async () => {
+test('on a slow network an adaptive link compresses compressible pages, and stays within its memory limit', async () => {
   const world = await World.start({ kind: 'adaptive' });
   try {
     world.pair.source.setMaxBandwidth(8 * MIB);
@@ -117,7 +117,7 @@ test('over a slow wire an adaptive link compresses what compresses, and stays wi
   }
 });
 
-test('a page that changed a little after it was acknowledged travels as what changed', async () => {
+test('a page that changed slightly after it was acknowledged is sent as a delta', async () => {
   const world = await World.start({ kind: 'adaptive' });
   try {
     world.write(0, randomBytes(8 * MIB));
@@ -140,7 +140,7 @@ test('a page that changed a little after it was acknowledged travels as what cha
   }
 });
 
-test('what deltas may remember is bounded, and pages that change again and again are what is kept', async () => {
+test('the delta cache is bounded, and keeps the pages that change repeatedly', async () => {
   const world = await World.start({ kind: 'adaptive', baselineBytes: 2 * MIB });
   try {
     world.write(0, randomBytes(8 * MIB));
@@ -159,7 +159,7 @@ test('what deltas may remember is bounded, and pages that change again and again
   }
 });
 
-test('a page that the peer has under another number is copied there, unless that has changed', async (t) => {
+test('a page that the peer has at another page number is copied there, unless the original has changed', async (t) => {
   // Duplicates are found far beyond the pages that are kept for deltas.
   const world = await World.start({ kind: 'adaptive', baselineBytes: 16 * PAGE_BYTES });
   t.after(() => world.close());
@@ -176,7 +176,7 @@ test('a page that the peer has under another number is copied there, unless that
   assert.ok(world.refusedPages() <= 3, `${world.refusedPages()} pages were refused`);
 });
 
-test('a base that no longer stands at the receiver is refused, and the page comes whole', async () => {
+test('a delta whose base the receiver no longer has is rejected, and the page is resent in full', async () => {
   const world = await World.start({ kind: 'adaptive' });
   try {
     world.write(0, randomBytes(8 * MIB));
@@ -194,7 +194,7 @@ test('a base that no longer stands at the receiver is refused, and the page come
   }
 });
 
-test('policies change between and during batches, streams die, and memory is equal', async () => {
+test('memory arrives intact although policies change between and during batches and streams fail', async () => {
   const world = await World.start({ kind: 'adaptive' }, 4);
   try {
     world.write(0, textOf(4 * MIB));
@@ -216,7 +216,7 @@ test('policies change between and during batches, streams die, and memory is equ
   }
 });
 
-test('a transfer with profile v1 has one stream, whole pages, and zstd, whatever the link is set to', async () => {
+test("a transfer with profile v1 uses one stream, whole pages and zstd, regardless of the link's settings", async () => {
   const world = await World.start({ kind: 'adaptive' }, 3, 'v1');
   try {
     world.write(0, textOf(8 * MIB));
@@ -312,7 +312,7 @@ class World {
   }
 }
 
-test('a content that a guest has many times is sent once, as long as it lies where it was', async () => {
+test('duplicate pages of a VM are sent once, as long as the first copy is unchanged', async () => {
   const world = await World.start({ kind: 'adaptive' });
   try {
     const page = randomBytes(PAGE_BYTES);

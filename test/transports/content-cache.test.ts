@@ -34,7 +34,7 @@ const PAGE_BYTES = 4096;
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
 after(() => rmSync(folder, { recursive: true }));
 
-test('a second visit sends less than a third of the bytes, across restarts of both hosts', async () => {
+test('a second migration to a host sends under a third of the bytes, even after both hosts restart', async () => {
   const image = imageOf(16 * MIB);
   const host = new Hosts('visits');
   const first = await host.move(image);
@@ -52,7 +52,7 @@ test('a second visit sends less than a third of the bytes, across restarts of bo
   assert.ok(third.wireBytes < 0.3 * first.wireBytes, `${third.wireBytes}`);
 });
 
-test('the host that a guest left finds it again, too', async () => {
+test("a VM that migrates back to its former host finds its pages in that host's cache", async () => {
   const image = imageOf(4 * MIB);
   const host = new Hosts('back');
   await host.move(image);
@@ -60,7 +60,7 @@ test('the host that a guest left finds it again, too', async () => {
   assert.equal(back.duplicatePages, 768);
 });
 
-test('hosts with different secrets send everything, and nothing goes wrong', async () => {
+test('hosts with different cache secrets send all pages, and the transfer succeeds', async () => {
   const image = imageOf(4 * MIB);
   const host = new Hosts('strangers', { secrets: ['a'.repeat(32), 'b'.repeat(32)] });
   await host.move(image);
@@ -68,7 +68,7 @@ test('hosts with different secrets send everything, and nothing goes wrong', asy
   assert.equal(second.duplicatePages, 0);
 });
 
-test('pages that rot on disk are refused and come whole', async () => {
+test('cached pages that are corrupt on disk are rejected and sent in full', async () => {
   const image = imageOf(4 * MIB);
   const host = new Hosts('rot');
   await host.move(image);
@@ -90,7 +90,7 @@ test('pages that rot on disk are refused and come whole', async () => {
   assert.equal(host.last[1].corruptPages, 0);
 });
 
-test('the store keeps its bound on disk whatever it is given, and what is used stays', async () => {
+test('the cache stays within its size limit on disk, and keeps the pages that are in use', async () => {
   const dir = join(folder, 'bound');
   const cache = openCache(dir, 'x'.repeat(32), 4 * MIB);
   const used = regionOf(imageOf(MIB));
@@ -123,7 +123,7 @@ test('caching a region leaves its holes unallocated', async () => {
   cache.close();
 });
 
-test('a flipped byte anywhere in an index costs at most the pages it told of', async () => {
+test('a flipped byte anywhere in the cache index loses at most the pages that it described', async () => {
   const dir = join(folder, 'flips');
   const secret = 'y'.repeat(32);
   const cache = openCache(dir, secret, MIB);
@@ -148,7 +148,7 @@ test('a flipped byte anywhere in an index costs at most the pages it told of', a
   }
 });
 
-test('a torn end of either file is ignored, at every length', async () => {
+test('a torn tail of either cache file is ignored, at every length', async () => {
   const dir = join(folder, 'torn');
   const secret = 'z'.repeat(32);
   const cache = openCache(dir, secret, MIB);
@@ -174,7 +174,7 @@ test('a torn end of either file is ignored, at every length', async () => {
   }
 });
 
-test("another tenant's cache, another format and a directory in use are refused by name", async () => {
+test("another tenant's cache, another format and a directory in use are each rejected with a specific error", async () => {
   const dir = join(folder, 'refused');
   const secret = 'v'.repeat(32);
   const cache = openCache(dir, secret, MIB);

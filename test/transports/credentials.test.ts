@@ -65,7 +65,7 @@ function serialAt(port: number, { credentials }: Side): Promise<string> {
   });
 }
 
-test('a new certificate is what new handshakes see, and a channel that stands goes on', async () => {
+test('new handshakes use a reloaded certificate, and an established channel stays open', async () => {
   const [a, b] = [await side('a'), await side('b')];
   const at = await listening(b);
   const channel = await dialled(a, at.port, 'b');
@@ -90,7 +90,7 @@ test('a new certificate is what new handshakes see, and a channel that stands go
   at.close();
 });
 
-test('a peer that is revoked by its name loses its channel at once, and gets no other one', async () => {
+test('a peer that is revoked by name loses its channel immediately, and cannot reconnect', async () => {
   const [a, b, c] = [await side('a'), await side('b'), await side('c')];
   const at = await listening(b);
   const channel = await dialled(a, at.port, 'b');
@@ -120,7 +120,7 @@ test('a peer that is revoked by its name loses its channel at once, and gets no 
   at.close();
 });
 
-test('a dialler refuses a revoked serial number, whatever way it is written, and not the next certificate', async () => {
+test('a dialler rejects a revoked serial number in any notation, and accepts the replacement certificate', async () => {
   const [a, b] = [await side('a'), await side('b')];
   const at = await listening(b);
   const serial = serialOf(b.files).toLowerCase();
@@ -136,7 +136,7 @@ test('a dialler refuses a revoked serial number, whatever way it is written, and
   at.close();
 });
 
-test('files that are no good change nothing, and neither do those of another node', async () => {
+test('reloading invalid credential files, or those of another node, changes nothing', async () => {
   const [a, b] = [await side('a'), await side('b')];
   const at = await listening(b);
   const old = serialOf(b.files);

@@ -35,7 +35,7 @@ after(() => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-test('pages land in a file, whose end may cut the last of them, and zeros take no room', async () => {
+test('pages are written to a file that may end inside the last page, and zero pages use no disk space', async () => {
   const sizeBytes = 4 * MIB - 1000;
   const path = join(folder, 'image');
   writeFileSync(path, Buffer.alloc(sizeBytes, 0x55));
@@ -71,7 +71,7 @@ test('pages land in a file, whose end may cut the last of them, and zeros take n
   closeSync(fd);
 });
 
-test('a full disk fails the transfer, and nothing of it is acknowledged', async () => {
+test('a full disk fails the transfer, and no unwritten data is acknowledged', async () => {
   const fd = openSync('/dev/full', 'r+');
   const image = new DiskImage(4 * MIB, null, fd);
   const to = image.landing();
@@ -95,7 +95,7 @@ test('a full disk fails the transfer, and nothing of it is acknowledged', async 
   closeSync(fd);
 });
 
-test('nothing lands in an image that was closed, though its transfer is still open', async () => {
+test('nothing is written to a closed image, even while its transfer is still open', async () => {
   const path = join(folder, 'closed');
   writeFileSync(path, '');
   const fd = openSync(path, 'r+');

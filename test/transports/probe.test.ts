@@ -5,7 +5,7 @@ import { assertEqualMemory, MIB, move, pairUp, someKeys } from './bulk-pair.ts';
 
 for (const keys of [null, someKeys()]) {
   const kind = keys === null ? 'unencrypted' : 'encrypted';
-  test(`the peer discards a probe's filler, and pages wait for its end (${kind})`, async (t) => {
+  test(`the peer discards a bandwidth probe's filler data, and pages wait until the probe ends (${kind})`, async (t) => {
     const pair = await pairUp({ streams: 2, keys });
     t.after(() => pair.close());
     const probe = pair.source.probe?.(4 * MIB) ?? assert.fail('an idle link can be probed');
@@ -23,7 +23,7 @@ for (const keys of [null, someKeys()]) {
   });
 }
 
-test('a probe survives the end of its stream and of its link', async (t) => {
+test('a bandwidth probe tolerates the closing of its stream and of its link', async (t) => {
   const pair = await pairUp({ streams: 2 });
   t.after(() => pair.close());
   const probe = pair.source.probe?.(64 * MIB) ?? assert.fail('an idle link can be probed');

@@ -7,7 +7,7 @@ import { until } from '../util/until.ts';
 import { assertEqualMemory, MIB, move, pairUp } from './bulk-pair.ts';
 
 // No RDMA device, emulated or not, has the address of loopback.
-test('streams that prefer RDMA are carried by their connections where there is none, and say why', async () => {
+test('streams that prefer RDMA fall back to TCP when it is unavailable, and report why', async () => {
   const pair = await pairUp({ streams: 2, rdma: 'prefer' });
   try {
     assertEqualMemory(await move(pair, 8 * MIB));
@@ -26,7 +26,7 @@ test('streams that prefer RDMA are carried by their connections where there is n
   }
 });
 
-test('streams that require RDMA end where there is none, and carry nothing', async () => {
+test('streams that require RDMA close without carrying data when it is unavailable', async () => {
   const pair = await pairUp({ streams: 0 });
   const ended: DwcpError[] = [];
   try {
@@ -56,7 +56,7 @@ test('streams that require RDMA end where there is none, and carry nothing', asy
 const AGREEMENT = { features: ['rdma'] } as unknown as LinkAgreement;
 const WITHOUT = { features: [] } as unknown as LinkAgreement;
 
-test('auto takes RDMA where both have it, and says nothing where one has not', () => {
+test('transport auto uses RDMA if both hosts have it, and falls back without a warning otherwise', () => {
   const plan = rdmaPlan({}, () => null);
   assert.deepEqual(rdmaFeatures(plan), ['rdma', 'rdma-windows']);
   assert.deepEqual(rdmaRequired(plan), []);
@@ -74,7 +74,7 @@ test('auto takes RDMA where both have it, and says nothing where one has not', (
   assert.deepEqual(agreedRdma(bare, 'b', WITHOUT), off);
 });
 
-test('whoever asks for RDMA is told by whom it fails, and TCP asks for nothing', () => {
+test('transport rdma reports which host lacks RDMA, and transport tcp does not look for a device', () => {
   const plan = rdmaPlan({ transport: 'rdma' }, () => null);
   assert.match(agreedRdma(plan, 'b', WITHOUT).why, /^b offers no RDMA$/);
   const bare = rdmaPlan({ transport: 'rdma' }, () => 'no device');
@@ -85,7 +85,7 @@ test('whoever asks for RDMA is told by whom it fails, and TCP asks for nothing',
   );
 });
 
-test('whoever requires RDMA refuses a host without it, and peers without it', () => {
+test('requiring RDMA fails on a host without it, and rejects peers without it', () => {
   const said = { transport: 'rdma', requireTransport: true } as const;
   assert.throws(
     () => rdmaPlan(said, () => 'no device'),

@@ -99,7 +99,7 @@ async function isShownOut(from: Side, at: Listening, peer: string): Promise<stri
   return error.message;
 }
 
-test('with a list of nobody links come about, in whichever direction', async () => {
+test('with an empty CRL, a connection is established and no peer is rejected', async () => {
   const [a, b] = [await side('a'), await side('b')];
   const at = await listening(b);
   (await dialled(a, at.port, 'b')).close();
@@ -107,7 +107,7 @@ test('with a list of nobody links come about, in whichever direction', async () 
   at.close();
 });
 
-test('a revoked certificate is refused by who dials and by who is dialled; its successor is not', async () => {
+test('a revoked certificate is rejected by both dialler and listener, and its replacement is accepted', async () => {
   const [a, b, c, next] = [await side('a'), await side('b'), await side('c'), await side('c')];
   await signList(directory, [b.serial, c.serial]);
   for (const { crlFile, credentials } of [a, b]) {
@@ -123,7 +123,7 @@ test('a revoked certificate is refused by who dials and by who is dialled; its s
   at.close();
 });
 
-test('a link that stands ends with its reason when the list comes, without anybody asking', async () => {
+test('an established link closes on its own, with the reason, when a CRL revokes the peer', async () => {
   const [a, b, c] = [await side('a'), await side('b'), await side('c')];
   const at = await listening(b);
   const told: (DwcpError | null)[] = [];
@@ -155,7 +155,7 @@ test('a link that stands ends with its reason when the list comes, without anybo
   }
 });
 
-test('a list that gets out of date lets nobody in any more, and says that it is the list', async (t) => {
+test('an expired CRL rejects every new connection, and the error names the CRL as the cause', async (t) => {
   const [a, b] = [await side('a'), await side('b')];
   const certificate = new x509.X509Certificate(authority.certificatePem);
   const endMs = Date.now() - 60_000;
@@ -184,7 +184,7 @@ test('a list that gets out of date lets nobody in any more, and says that it is 
   for (const each of [at, back]) each.close();
 });
 
-test('a certificate of another authority is refused with that reason', async () => {
+test('a certificate from another CA is rejected with that reason', async () => {
   const b = await side('b');
   const at = await listening(b);
   const identity = await issueNode(await createAuthority(), 'a');

@@ -80,7 +80,7 @@ const SETTINGS: Record<string, Setting> = {
 };
 
 for (const [name, setting] of Object.entries(SETTINGS)) {
-  test(`writes that keep the CRC arrive: ${name}`, async (t) => {
+  test(`page changes that leave the CRC unchanged still arrive: ${name}`, async (t) => {
     const { from, send, assertEqual } = await openTransfer(t, setting);
     const writes = fc.array(fc.tuple(somePage, hiddenChanges), { minLength: 1 });
     await fc.assert(
@@ -94,7 +94,7 @@ for (const [name, setting] of Object.entries(SETTINGS)) {
   });
 }
 
-test('a delta is refused when its base has changed and kept its CRC', async (t) => {
+test('a delta is rejected when its base page has changed but has the same CRC', async (t) => {
   const { from, to, receiver, send, assertEqual } = await openTransfer(t, {
     policy: ENCODED,
     digestKey: DIGEST_KEY,
@@ -112,7 +112,7 @@ test('a delta is refused when its base has changed and kept its CRC', async (t) 
   );
 });
 
-test('a copy is refused when its original has changed and kept its CRC', async (t) => {
+test('a page copy is rejected when its original has changed but has the same CRC', async (t) => {
   const { from, to, receiver, send, bytesOf } = await openTransfer(t, {
     policy: ENCODED,
     digestKey: DIGEST_KEY,
@@ -128,7 +128,7 @@ test('a copy is refused when its original has changed and kept its CRC', async (
   assert.ok(receiver.counters().refusedPages > 0);
 });
 
-test('an older host gets no delta and no copy, which it would check by CRC', async (t) => {
+test('an older host, which verifies only by CRC, is sent no deltas or page copies', async (t) => {
   const { from, sender, send, bytesOf } = await openTransfer(t, {
     policy: ENCODED,
     digestKey: null,

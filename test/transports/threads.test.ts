@@ -25,11 +25,11 @@ function runTimesOf(name: string): readonly number[] {
 const hasThreads = (name: string, perEnd: number): Promise<unknown> =>
   until(() => runTimesOf(name).length === 2 * perEnd, `each end has ${perEnd} of ${name}`);
 
-test('a small host uses all its cores, and a large one half of them, up to 16', () => {
+test('the thread limit is all cores on a small host, and half of them, up to 16, on a large one', () => {
   assert.deepEqual([1, 2, 4, 8, 12, 32, 128].map(threadsFor), [1, 2, 4, 4, 6, 16, 16]);
 });
 
-test('on 128 cores, I/O threads start with the streams, up to the limit', async (t) => {
+test('on 128 cores, I/O threads are started as streams are added, up to the limit', async (t) => {
   const pair = await pairUp({ streams: 0, threads: threadsFor(128), keys: someKeys() });
   t.after(() => pair.close());
   await hasThreads('dwcp-io', 1);
@@ -41,7 +41,7 @@ test('on 128 cores, I/O threads start with the streams, up to the limit', async 
   assert.deepEqual(runTimesOf('dwcp-encode'), []);
 });
 
-test('encoding threads start with the work, up to the limit', async (t) => {
+test('encoding threads are started on demand, up to the limit', async (t) => {
   const pair = await pairUp({ streams: 2, threads: 3 });
   t.after(() => pair.close());
   pair.source.setCodecPolicy({ kind: 'fixed', codec: 'lz4', level: 1 });
@@ -54,7 +54,7 @@ test('encoding threads start with the work, up to the limit', async (t) => {
   }, 'the transfers started the others');
 });
 
-test('the time under the lock grows with a transfer, and leaves out its encryption and copies', async (t) => {
+test('the measured lock time grows with a transfer, and excludes encryption and copying', async (t) => {
   const pair = await pairUp({ streams: 2, keys: someKeys(), chunkBytes: MIB });
   t.after(() => pair.close());
   const heldMs = () => (pair.dialling.lockHeldMs?.() ?? 0) + (pair.listening.lockHeldMs?.() ?? 0);

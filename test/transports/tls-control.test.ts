@@ -37,7 +37,7 @@ after(() => {
   for (const channel of [...accepted, ...opened]) channel.close();
 });
 
-test('both ends agree on who they are and on a secret that is new for every channel', async () => {
+test('both ends agree on their identities and on a secret that is unique to each channel', async () => {
   const [dialled, other] = await pair();
   assert.equal(dialled.peer, 'b');
   assert.equal(other.peer, 'a');
@@ -61,7 +61,7 @@ test('frames arrive whole and in order, in both directions', async () => {
   assert.deepEqual(atDialled.map(frameOf), [Uint8Array.of(9)]);
 });
 
-test('a close is told to both sides once', async () => {
+test('both ends are notified of a close exactly once', async () => {
   const [dialled, other] = await pair();
   const seen = [events(dialled), events(other)];
   dialled.close();
@@ -73,7 +73,7 @@ test('a close is told to both sides once', async () => {
   assert.equal(dialled.send(Uint8Array.of(1)), 'closed');
 });
 
-test("a stranger's certificate is refused by the listener", async () => {
+test('the listener rejects an untrusted certificate', async () => {
   const before = accepted.length;
   const stranger = createTlsControlTransport({
     identity: await issueNode(await createAuthority(), 'a'),
@@ -98,7 +98,7 @@ test("a stranger's certificate is refused by the listener", async () => {
   assert.equal(accepted.length, before);
 });
 
-test('a peer with another node id than expected is refused by name', async () => {
+test('a peer with an unexpected node id is rejected with an error that names it', async () => {
   const outcome = await ask<ControlChannel>((done) =>
     a.dial({ host, port: listener.port }, 'c', done),
   );
@@ -127,14 +127,14 @@ test('an oversize frame closes the channel with a protocol error', async () => {
   dialled.close();
 });
 
-test('a peer that does not read makes send answer full', async () => {
+test('send returns "full" when the peer does not read', async () => {
   const [dialled] = await pair();
   const answers = new Set<string>();
   for (let count = 0; count < 10; count += 1) answers.add(dialled.send(new Uint8Array(200_000)));
   assert.deepEqual([...answers], ['accepted', 'full']);
 });
 
-test('silent strangers are bounded in number', async () => {
+test('the number of idle unauthenticated connections is limited', async () => {
   const sockets = [1, 2, 3].map(() => connectTcp(listener.port, host));
   let closed = 0;
   for (const socket of sockets) {
@@ -149,7 +149,7 @@ test('silent strangers are bounded in number', async () => {
   assert.equal(dialled.peer, 'b');
 });
 
-test('silent strangers are bounded in time', async (t) => {
+test('idle unauthenticated connections time out', async (t) => {
   const identity = await issueNode(authority, 'b');
   const transport = createTlsControlTransport({ identity, handshakeTimeoutMs: 300 });
   const own = await listening({ transport });
@@ -160,7 +160,7 @@ test('silent strangers are bounded in time', async (t) => {
   assert.equal(own.refused[0]?.error.code, 'ERR_DWCP_TIMEOUT');
 });
 
-test('a taken port and a dead peer are answered with codes', async () => {
+test('a port in use and an unreachable peer fail with error codes', async () => {
   const taken = await ask<ControlListener>((done) =>
     a.listen({ host, port: listener.port }, () => {}, done),
   );

@@ -29,7 +29,7 @@ async function withPair(streams: number, work: (pair: Pair) => Promise<void>): P
   }
 }
 
-test('chunks change their size while they move, and every page arrives once', async () => {
+test('every page arrives exactly once when the chunk size changes during a transfer', async () => {
   await withPair(8, async (pair) => {
     let count = 0;
     // The bandwidth limit keeps the transfer running until enough changes have been made.
@@ -55,7 +55,7 @@ test('chunks change their size while they move, and every page arrives once', as
   });
 });
 
-test('a change is effective on a stream once a chunk named after it is acknowledged there', async () => {
+test('a tuning change counts as effective on a stream once a later chunk is acknowledged on that stream', async () => {
   await withPair(4, async (pair) => {
     await move(pair, 8 * MIB);
     assert.equal(pair.source.tune({ ...TUNINGS[0], chunkBytes: 64 * 1024 }), null);
@@ -71,7 +71,7 @@ test('a change is effective on a stream once a chunk named after it is acknowled
   });
 });
 
-test('the first chunks after a change are small, one for each stream', async () => {
+test('the first chunk on each stream after a tuning change is small', async () => {
   await withPair(4, async (pair) => {
     assert.equal(pair.source.tune({ ...TUNINGS[0], chunkBytes: MIB }), null);
     const before = pair.source.counters().chunksSent;
@@ -82,7 +82,7 @@ test('the first chunks after a change are small, one for each stream', async () 
   });
 });
 
-test('an algorithm that the kernel lacks is told by its errno, and the rest is tuned all the same', async () => {
+test('a congestion control algorithm that the kernel lacks is reported by errno, and other settings still apply', async () => {
   await withPair(2, async (pair) => {
     const unknown = 'nonesuch' as 'reno';
     const answer = pair.source.tune({ ...TUNINGS[0], congestionControl: unknown });
@@ -92,7 +92,7 @@ test('an algorithm that the kernel lacks is told by its errno, and the rest is t
   });
 });
 
-test('the kernel tells of the way: round trips, and how long there was something to send', async () => {
+test("a link reports the kernel's round-trip time and busy time for its network path", async () => {
   await withPair(2, async (pair) => {
     await move(pair, 64 * MIB);
     const facts = pair.source.pathFacts();

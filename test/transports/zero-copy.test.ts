@@ -127,7 +127,7 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
   return { pair, from, to, sender, receiver, dial, send, sendHeld, bytesOf, assertEqual };
 }
 
-test('the first round is not copied, and the next skips what has not changed', async (t) => {
+test('the first round is sent zero-copy, and the next round skips unchanged pages', async (t) => {
   const { pair, from, sender, dial, send, assertEqual } = await openTransfer(t);
   await dial();
   await send();
@@ -148,7 +148,7 @@ const COPYING: Record<string, Setting> = {
   'on an encrypted link': { keys: someKeys() },
 };
 for (const [name, setting] of Object.entries(COPYING)) {
-  test(`pages are copied ${name}`, async (t) => {
+  test(`pages are copied instead of sent zero-copy ${name}`, async (t) => {
     const { pair, dial, send, assertEqual } = await openTransfer(t, setting);
     await dial();
     await send();
@@ -157,7 +157,7 @@ for (const [name, setting] of Object.entries(COPYING)) {
   });
 }
 
-test('zero pages allocate nothing in an empty region, but replace what has arrived', async (t) => {
+test('zero pages allocate no memory in an empty region, but overwrite pages that arrived earlier', async (t) => {
   const { from, to, dial, send, assertEqual } = await openTransfer(t, { isEmpty: true });
   writeSync(from.fd, Buffer.alloc(SIZE_BYTES / 2), 0, SIZE_BYTES / 2, SIZE_BYTES / 2);
   await dial();
@@ -177,7 +177,7 @@ test('a page that is damaged in transit is refused and sent again', async (t) =>
   assertEqual();
 });
 
-test('a page that changes, is resent and changes back is not taken for unchanged', async (t) => {
+test('a page that changes, is resent and changes back is not treated as unchanged', async (t) => {
   const { from, to, sendHeld, send, bytesOf, assertEqual } = await openTransfer(t);
   const before = bytesOf(from).subarray(0, CHUNK_BYTES);
   const { relay, acked } = await sendHeld();
@@ -190,7 +190,7 @@ test('a page that changes, is resent and changes back is not taken for unchanged
   assertEqual();
 });
 
-test('chunks cut in the middle of a page are resent, and their late rest writes nothing', async (t) => {
+test('chunks interrupted in the middle of a page are resent, and their late remainder writes nothing', async (t) => {
   const { pair, from, dial, send, sendHeld, assertEqual } = await openTransfer(t);
   const { relay, stream, acked } = await sendHeld();
   stream.close();

@@ -15,7 +15,7 @@ const PARTS = 512;
 const PAGES = PARTS * PART_PAGES;
 const DIGEST_KEY = '0123456789abcdef'.repeat(2);
 
-test('pages of zeros take no memory, and their digests follow later changes', async (t) => {
+test('zero pages use no memory, and their digests are updated when they change', async (t) => {
   const pair = await pairUp({ streams: 2 });
   const zeros = createRegion({ name: 'zeros', sizeBytes: PART_PAGES * PAGE_BYTES });
   const from = joinRegions(Array(PARTS).fill(zeros));

@@ -6,7 +6,7 @@ import { accept, listOf, shown } from '../../src/util/input/form.ts';
 import { guestName, nodeId, shellQuote } from '../../src/util/input/name.ts';
 import { flag, whole, word } from '../../src/util/input/number.ts';
 
-test('guests may be called what libvirt and Proxmox let them be called', () => {
+test('VM names that libvirt and Proxmox allow are accepted', () => {
   const names = [
     'vm1',
     'Web Server 01',
@@ -21,7 +21,7 @@ test('guests may be called what libvirt and Proxmox let them be called', () => {
   for (const name of names) assert.equal(guestName.read(name), name);
 });
 
-test('a name that can be no file and no line of text is refused with what is allowed', () => {
+test('a name that is unusable as a file name or in a line of text is rejected with the naming rules', () => {
   const names = ['', ' ', '.', '..', 'a/b', '../../escape', 'new\nline', '\0', '\u2028', '\ud800'];
   for (const name of [...names, 'x'.repeat(241), 'é'.repeat(121), 42, null, undefined, {}]) {
     assert.equal(guestName.read(name), null, shown(name));
@@ -33,7 +33,7 @@ test('a name that can be no file and no line of text is refused with what is all
   });
 });
 
-test('an address is read in every form in which people write one', () => {
+test('an address is parsed in every common notation', () => {
   const cases = [
     ['127.0.0.1:7000', { host: '127.0.0.1', port: 7000 }],
     ['[::1]:0', { host: '::1', port: 0 }],
@@ -58,7 +58,7 @@ test('an address is read in every form in which people write one', () => {
   for (const text of wrong) assert.equal(address.read(text), null, text);
 });
 
-test('text that is a number counts as one, and letter case does not matter', () => {
+test('numeric strings are accepted as numbers, and letter case is ignored', () => {
   const range = whole({ min: 1, max: 64 });
   assert.deepEqual(
     [range.read('4'), range.read(64), range.read('0x4'), range.read('')],
@@ -69,7 +69,7 @@ test('text that is a number counts as one, and letter case does not matter', () 
   assert.deepEqual(listOf(nodeId).read(['a', 'b b']), null);
 });
 
-test('no value whatsoever makes a form throw, and none makes a refusal long', () => {
+test('no input makes a validator throw or produce a long error message', () => {
   const forms = [guestName, nodeId, address, flag, whole({ min: 0, max: 9 }), listOf(nodeId)];
   fc.assert(
     fc.property(fc.anything(), fc.constantFrom(...forms), (value, form) => {
@@ -80,7 +80,7 @@ test('no value whatsoever makes a form throw, and none makes a refusal long', ()
   );
 });
 
-test('a name in a command that is to be typed is one word of the shell', () => {
+test('a name in a suggested command is quoted as a single shell word', () => {
   const typed = ["it's", 'Web Server 01', 'vm1', '-x'].map(shellQuote);
   assert.deepEqual(typed, ["'it'\\''s'", "'Web Server 01'", 'vm1', "'-x'"]);
 });

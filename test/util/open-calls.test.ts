@@ -5,7 +5,7 @@ import { OpenCalls } from '../../src/util/open-calls.ts';
 
 const never = (): void => {};
 
-test('a call ends by its answer, its signal, its time, or the end of who answers', async () => {
+test('a pending call ends on its response, its abort signal, its time-out, or the closing of the responder', async () => {
   const calls = new OpenCalls();
   assert.equal(await calls.begin<number>((done) => done(succeeded(7))), 7);
   const controller = new AbortController();
@@ -27,7 +27,7 @@ test('a call ends by its answer, its signal, its time, or the end of who answers
   await assert.rejects(calls.begin(never), { code: 'ERR_DWCP_CLOSED' });
 });
 
-test('an answer that comes after the end changes nothing', async () => {
+test('a response that arrives after its call has ended is ignored', async () => {
   const calls = new OpenCalls();
   let answer: Completion<number> = never;
   const late = calls.begin<number>(

@@ -4,7 +4,7 @@ import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { promised } from '../../src/util/promised.ts';
 import { begin, callEach, runPlainSteps } from '../../src/util/steps.ts';
 
-test('each call waits for the one before, and the first failure ends them', async () => {
+test('steps run one after another, and the first failure stops the sequence', async () => {
   const error = new DwcpError('ERR_DWCP_STORAGE', 'full');
   const seen: string[] = [];
   const steps = callEach([1, 2, 3], (item, done) => {
@@ -21,12 +21,12 @@ test('each call waits for the one before, and the first failure ends them', asyn
   assert.deepEqual(seen, ['ask 1', 'answer 1', 'ask 2', 'answer 2']);
 });
 
-test('a bug in a step is rethrown', () => {
+test('a programming error in a step is rethrown', () => {
   const steps = callEach(null as never, () => {});
   assert.throws(() => runPlainSteps(steps, () => {}), TypeError);
 });
 
-test('a call that has begun gives its answer, whether that comes before or after the wait', async () => {
+test('a call started with begin() delivers its result, whether it completes before or after it is awaited', async () => {
   const early = begin<number>((done) => done(succeeded(1)));
   const late = begin<number>((done) => setImmediate(done, succeeded(2)));
   const waits = [early, late].map((steps) => promised((done) => runPlainSteps(steps, done)));

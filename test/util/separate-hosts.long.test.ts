@@ -12,7 +12,7 @@ import { until } from './until.ts';
 
 const isRunning = (pid: number): boolean => commandLine(pid).length > 0;
 
-test('hosts have their own interfaces and files, and one comes back from a power cut', async (t) => {
+test('test hosts have their own network interfaces and files, and a host restarts after a power cut', async (t) => {
   const cluster = await startSeparateCluster();
   t.after(() => cluster.stop());
   const [a, b] = [cluster.host('a'), cluster.host('b')];

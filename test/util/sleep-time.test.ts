@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { countingSleep } from '../../src/system/sleep-time.ts';
 
-test('time counts a sleep of the host, and no setting of the wall clock', () => {
+test('the clock includes time that the host was suspended, and ignores changes to the wall clock', () => {
   const kernel = { awake: 5, slept: 0, set: 0 };
   const nowUs = countingSleep({
     awakeUs: () => kernel.awake,

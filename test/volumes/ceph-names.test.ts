@@ -13,7 +13,7 @@ const NAMED = {
   conf: '/etc/ceph/a.conf',
 };
 
-test("QEMU's names and libvirt's XML for one Ceph image all read the same", () => {
+test("QEMU's names and libvirt's XML for one Ceph image all parse to the same value", () => {
   const json = (servers: object): string =>
     `json:${JSON.stringify({ driver: 'raw', file: { driver: 'rbd', ...NAMED, ...servers } })}`;
   const xml = `<disk><source protocol='rbd' name='vms/team/db'><host name='fd00::1' port='3300'/>
@@ -29,7 +29,7 @@ test("QEMU's names and libvirt's XML for one Ceph image all read the same", () =
   }
 });
 
-test('no text in a setting becomes another setting', () => {
+test('text in one Ceph setting cannot inject another setting', () => {
   const text = fc.string({ unit: fc.constantFrom(':', '\\', '=', 'conf=', 'a', '\n') });
   fc.assert(
     fc.property(text, text, text, (user, conf, monitors) => {
@@ -39,7 +39,7 @@ test('no text in a setting becomes another setting', () => {
   );
 });
 
-test('other names, and arbitrary JSON, are no Ceph image', () => {
+test('other disk names and arbitrary JSON are not parsed as Ceph images', () => {
   for (const name of ['/dev/rbd0', 'nbd://server/db', 'json:{'])
     assert.equal(cephImageOf(name), null);
   fc.assert(fc.property(fc.json(), (text) => cephImageOf(`json:{"file":${text}}`) === null));

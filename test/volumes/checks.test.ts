@@ -136,7 +136,7 @@ function startCluster() {
   };
 }
 
-test('no VM starts on a LUN that another writes to, under any name or in part', async () => {
+test('a VM cannot start on a LUN that another VM writes to, under any name or in part', async () => {
   const { start, runOnA, running } = startCluster();
   await runOnA('first', '/dev/sdb', false);
   const second = (file: string, more = ''): Promise<void> =>
@@ -149,7 +149,7 @@ test('no VM starts on a LUN that another writes to, under any name or in part', 
   await second('/dev/sdc');
 });
 
-test('a domain that was adopted while off starts elsewhere only on its own volumes', async () => {
+test('a domain that was adopted while shut off starts on another host only with the same volumes', async () => {
   const { start } = startCluster();
   for (const file of ['a/nfs/off.raw', 'b/nfs/off.raw', 'shared/off.raw']) write(file, 'data');
   await assert.rejects(start('off', domain('/nfs/off.raw', ['/nfs']), 'b'), {
@@ -160,7 +160,7 @@ test('a domain that was adopted while off starts elsewhere only on its own volum
   await start('off', domain('/shared/off.raw', ['/shared']), 'b');
 });
 
-test('a shared overlay starts on a copy of its backing file, and on no other file', async () => {
+test('a VM with a shared overlay starts with a copy of its backing file, but not with a different file', async () => {
   const { start, runOnA, running } = startCluster();
   const files = { 'shared/top': '', 'a/base': 'new', 'b/base': 'old', 'c/base': 'new' };
   for (const [file, text] of Object.entries(files)) write(file, text);
@@ -195,7 +195,7 @@ test('the disk of a domain that was never adopted is not overwritten', async () 
   await overwrite('/dev/sdb');
 });
 
-test("no target is overwritten while a host cannot read its domains' disks", async () => {
+test("no target disk is overwritten while a host cannot read its domains' disks", async () => {
   write('c/etc/libvirt/qemu/db.xml', xmlOf('db', '/loop'));
   fs.symlinkSync('loop', join(root, 'c/loop'));
   const overwrite = (silent?: string): Promise<void> => {

@@ -40,7 +40,7 @@ async function probe(name: string, purpose: ProbePurpose = 'log'): Promise<Volum
   return (await run(identify(host, [join(root, name)], purpose)))[0]?.identity ?? assert.fail();
 }
 
-test('a probe proves a file under any path, and no copy of its directory', async () => {
+test('a probe file identifies an image under any path, and does not match a copy of its directory', async () => {
   const identity = await probe(write('pool/a.raw'));
   fs.symlinkSync('pool/a.raw', join(root, 'link'));
   fs.cpSync(join(root, 'pool'), join(root, 'copy'), { recursive: true });
@@ -50,12 +50,12 @@ test('a probe proves a file under any path, and no copy of its directory', async
   assert.equal(fs.readFileSync(join(root, 'link'), 'utf8'), 'data');
 });
 
-test('a path that cannot be followed is an error, and not a missing volume', async () => {
+test('a path that cannot be resolved is an error, not a missing volume', async () => {
   fs.symlinkSync('loop', join(root, 'loop'));
   await assert.rejects(find('loop'), { code: 'ERR_DWCP_STORAGE', message: /loop: ELOOP/ });
 });
 
-test('an equal inode proves nothing, and a snapshot lacks the fresh probe', async () => {
+test('an equal inode does not prove identity, and a storage snapshot lacks the newest probe', async () => {
   await probe(write('c.raw'));
   const snapshot = await find('c.raw');
   const identity = await probe('c.raw', 'migration');
@@ -63,14 +63,14 @@ test('an equal inode proves nothing, and a snapshot lacks the fresh probe', asyn
   assert.equal(recognise({ ...identity, probe: null }, snapshot), 'unknown');
 });
 
-test("concurrent dry runs keep each other's probes, and never displace the log's", async () => {
+test("concurrent dry runs keep each other's probes, and never displace the probe recorded in the log", async () => {
   const logged = await probe(write('d.raw'));
   await Promise.all(Array.from({ length: 34 }, () => probe('d.raw', 'migration')));
   const found = await find('d.raw');
   assert.deepEqual([recognise(logged, found), found?.probes?.length], ['same', 33]);
 });
 
-test('a deleted probe is renewed, but not beside another file', async () => {
+test('a deleted probe file needs renewal for its own image, but not for a different file', async () => {
   const identity = await probe(write('e.raw'));
   assert.equal(needsRenewal(identity, await find('e.raw')), false);
   fs.rmSync(join(root, '.e.raw.dwcp'));
@@ -87,7 +87,7 @@ test('without inodes, a probe is renewed while the path leads to the same file',
   );
 });
 
-test('an inode number alone yields to a probe', async () => {
+test('a matching inode number without a birth time is overruled by a different probe', async () => {
   const own = await probe(write('h.raw'));
   const used = { ...own, inode: { number: own.inode?.number ?? '', bornNs: null } };
   const found = (await find('h.raw')) ?? assert.fail();
@@ -97,7 +97,7 @@ test('an inode number alone yields to a probe', async () => {
   assert.deepEqual(verdicts, [true, false, true]);
 });
 
-test('a LUN may be a file or a Ceph image behind a gateway', async () => {
+test('a LUN is treated as possibly the same volume as a file or Ceph image behind a gateway', async () => {
   const { identity } = await device('sdx', lun(8));
   const others = [await probe(write('i.raw')), { ...identity, issued: ['rbd:f'] }, identity];
   assert.deepEqual(
@@ -106,7 +106,7 @@ test('a LUN may be a file or a Ceph image behind a gateway', async () => {
   );
 });
 
-test('a large device that was written between its samples needs --overwrite', async () => {
+test('a large device that was written to needs --overwrite, even if its sampled blocks are unchanged', async () => {
   const samples = { digests: [], summary: 's', isBlank: false, isWhole: false };
   const found = { ...(await device('sdy', {})), writes: '2' };
   const evidence = { found, samples, sources: [], sourceEpoch: 2, usedAs: null };
@@ -120,7 +120,7 @@ test('a large device that was written between its samples needs --overwrite', as
   );
 });
 
-test('storage that hangs gets one call, and holds up no other storage', async () => {
+test('hung storage gets only one pending call, and does not block other storage', async () => {
   const calls = new OneAtATime();
   let begun = 0;
   for (const _ of 'abcd') void calls.run('nfs', () => new Promise(() => void ++begun));
@@ -140,7 +140,7 @@ async function device(name: string, attributes: object, ...lower: string[]): Pro
 const lun = (number: number) => ({ 'device/wwid': `naa.6001405aabbccdd${number}` });
 const volume = (id: string) => ({ 'dm/uuid': `LVM-${'g'.repeat(32)}${id}` });
 
-test('a LUN is the same through multipath, and overlaps only with its own parts', async () => {
+test('a LUN has the same identity through multipath, and overlaps only with its own parts', async () => {
   const { identity: disk } = await device('sda', lun(1));
   await device('sdb', lun(1));
   assert.equal(
@@ -153,7 +153,7 @@ test('a LUN is the same through multipath, and overlaps only with its own parts'
   assert.deepEqual([overlaps(disk, first), overlaps(first, second)], [true, false]);
 });
 
-test('a logical volume stays itself under a snapshot, and is another on a cloned LUN', async () => {
+test('a logical volume keeps its identity when snapshotted, and has a different one on a cloned LUN', async () => {
   await Promise.all([device('sdd', lun(3)), device('sde', lun(4))]);
   const { identity } = await device('dm-1', volume('a'), 'sdd');
   await device('dm-2', volume('a-real'), 'sdd');
@@ -162,12 +162,12 @@ test('a logical volume stays itself under a snapshot, and is another on a cloned
   assert.equal(overlaps(identity, (await device('dm-5', volume('b'), 'sdd')).identity), false);
 });
 
-test('a mapped image of Ceph is named by its cluster, pool and id', async () => {
+test('a mapped Ceph image is identified by its cluster, pool and id', async () => {
   await device('bus/rbd/devices/7', { cluster_fsid: 'f', pool_id: 2, image_id: 'i', snap_id: 9 });
   assert.deepEqual((await device('rbd7', {})).identity.issued, ['rbd:f:2:i:9']);
 });
 
-test('names that unrelated disks have in common, and DRBD, give no identity', async () => {
+test('identifiers that unrelated disks share, and DRBD devices, yield no volume identity', async () => {
   await device('sdf', lun(5));
   const nameless = [
     await device('sdg', { 'device/wwid': 't10.ATA     QEMU HARDDISK QM00001' }),

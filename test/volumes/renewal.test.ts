@@ -82,7 +82,7 @@ const DAMAGE: Readonly<Record<string, (probe: string) => void>> = {
 };
 
 for (const [how, damage] of Object.entries(DAMAGE)) {
-  test(`a probe that is ${how} is renewed at the next look`, async (t) => {
+  test(`a probe file that is ${how} is renewed at the next poll`, async (t) => {
     const { look, probe } = runVm(t, true);
     await look();
     damage(probe);

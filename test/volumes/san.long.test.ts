@@ -90,7 +90,7 @@ async function refused(vm: string, options: Partial<MigrateOptions>, why: RegExp
   return diskOptions({ disks: 'shared', disk, overwrite: /--overwrite/.test(hint ?? '') });
 }
 
-test('a SAN volume is never copied onto itself, and the hint migrates its VM', async (t) => {
+test("a SAN volume is never copied onto itself, and following the error's hint migrates the VM", async (t) => {
   if (!attach('lun', 'ab', DATA)) return t.skip(NO_LOOP);
   await start('san', local('lun'));
   await assert.rejects(
@@ -111,7 +111,7 @@ test('a blank volume is not overwritten from a blank source', async (t) => {
   await refused('new', overwriting(local('new')), /as blank as/);
 });
 
-test('hints lead past other data to a blank volume, and the VM returns to the one it left', async (t) => {
+test('following the hints migrates a VM to a blank volume instead of one with data, and back to its old volume', async (t) => {
   if (!attach('lv', 'a', DATA) || !attach('lv', 'b', OTHER) || !attach('free', 'b', BLANK))
     return t.skip(NO_LOOP);
   await start('lv', local('lv'));
@@ -125,7 +125,7 @@ test('hints lead past other data to a blank volume, and the VM returns to the on
   await refused('lv', { disks: 'auto' }, /holds data/);
 });
 
-test("a file that is proven shared needs no declaration, and is no other VM's target", async () => {
+test("a file that is proven shared needs no declaration, and cannot be another VM's copy target", async () => {
   const file = join(cluster.shared, 'found.raw');
   fs.writeFileSync(file, DATA);
   fs.linkSync(file, `${file}.link`);
@@ -147,7 +147,7 @@ test('a disk that other VMs may write to is not copied', async () => {
   await refused('quorum', { disks: 'auto' }, /share-rw=on/);
 });
 
-test('a copy at a shared path takes no migration, and no start until it is declared current', async () => {
+test('a copy of a disk at a shared path blocks migration, and blocks a start until it is declared current', async () => {
   fs.mkdirSync(at('a', 'nfs'));
   fs.writeFileSync(at('a', 'nfs/db.raw'), DATA);
   await start('db', local('nfs/db.raw'), true);
@@ -167,7 +167,7 @@ test('a copy at a shared path takes no migration, and no start until it is decla
   assert.ok(fs.readFileSync(at('a', 'nfs/db.raw')).equals(DATA));
 });
 
-test('an overlay does not migrate onto another device of the name of its backing file', async (t) => {
+test("a VM with an overlay does not migrate if its backing file's path is a different device at the destination", async (t) => {
   if (!attach('base', 'a', DATA) || !attach('base', 'b', OTHER)) return t.skip(NO_LOOP);
   const top = join(cluster.shared, 'top.qcow2');
   await makeQcow2(top, MIB, local('base'));

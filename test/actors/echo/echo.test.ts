@@ -9,7 +9,7 @@ import { calmPlan, World } from '../../../sim/index.ts';
 import { echoProtocol } from './actor.ts';
 import { EchoCore } from './core.ts';
 
-test('a protocol of fifty lines is spoken between whole agents', () => {
+test('a minimal echo protocol registered with three simulated agents gets a reply from every peer', () => {
   const hosts = ['a', 'b', 'c'];
   const world = new World({ seed: 1, plan: calmPlan, hosts, clients: [] });
   const cores = new Map(hosts.map((name) => [name, new EchoCore()]));

@@ -7,7 +7,7 @@ import { Group } from '../../sim/agent-group.ts';
 
 const FOUR = [...'abcd'];
 
-test("a source hears that a VM runs only over its destination's signature for that move", () => {
+test('under PBFT, a source accepts "VM resumed" only with the destination\'s signature for that migration', () => {
   const group = new Group(FOUR, FOUR, [], { group: () => ({ consensus: 'pbft' }) });
   group.until(() => FOUR.every((name) => group.runs(name)), 'all run');
   const { ownership } = group.node('a');

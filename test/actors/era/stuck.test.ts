@@ -39,7 +39,7 @@ function boot(host: SimHost, options: Pick<PbftReplicaOptions, 'send' | 'onStatu
   );
 }
 
-test('a group in which every proposal fails says so after four views, and recovers by itself', () => {
+test('a PBFT cluster that loses all proposals reports being stuck after four views, and recovers when the loss ends', () => {
   const world = new World({ seed: 1, plan: calmPlan, hosts: members, clients: [] });
   const problems = new Map<string, string | null>();
   let isBroken = true;

@@ -49,7 +49,7 @@ function prepared(engine: EngineName) {
   };
 }
 
-test('a commit that overtakes the fence waits for it', () => {
+test("under PBFT, a migration's commit waits until the source has reported the VM frozen", () => {
   const { source, commit, run } = prepared('pbft');
   commit();
   assert.deepEqual(run(), []);
@@ -57,14 +57,14 @@ test('a commit that overtakes the fence waits for it', () => {
   assert.deepEqual(run(), ['b']);
 });
 
-test('a commit that waits hears of the abort', () => {
+test("a commit that is waiting for the source's freeze is answered when the source aborts the migration", () => {
   const { source, commit, run } = prepared('pbft');
   commit();
   source.propose({ type: 'abort', ...MOVE, host: 'a', reason: '' }, null, () => {});
   assert.deepEqual(run(), ['a']);
 });
 
-test('a fence costs Raft no entry, and is logged when PBFT takes over before the commit', () => {
+test('freezing a VM adds no log entry under Raft, but is logged if the cluster switches to PBFT before the commit', () => {
   const { log, queue, source, commit, run } = prepared('raft');
   source.fenced('m1');
   assert.equal(queue.length, 0);
@@ -76,7 +76,7 @@ test('a fence costs Raft no entry, and is logged when PBFT takes over before the
   assert.deepEqual(run(), ['b']);
 });
 
-test('a claim that is repeated succeeds again, without new vouches', () => {
+test('under PBFT, repeating a successful claim of a VM succeeds without new consent from other hosts', () => {
   const { log, source, run } = prepared('pbft');
   const answers: unknown[] = [];
   const claim = (host: string, epoch: number, operator = 'ada'): void => {

@@ -29,7 +29,7 @@ function watch(world: World, count: () => number, seconds: number): number[] {
   return counts;
 }
 
-onWorld('a busy link climbs while a further stream pays, then settles', (world) => {
+onWorld('a busy link adds streams while they raise throughput, and then settles', (world) => {
   const count = startBoth(world);
   world.network.loads.set('a', LOAD);
   const counts = watch(world, count, 6);
@@ -37,20 +37,23 @@ onWorld('a busy link climbs while a further stream pays, then settles', (world) 
   assert.equal(counts.at(-1), 7, `${counts}`);
 });
 
-onWorld('the side that accepts streams climbs for what it sends', (world) => {
-  const count = startBoth(world);
-  world.network.loads.set('b', LOAD);
-  const counts = watch(world, count, 6);
-  assert.equal(Math.max(...counts), 8, `${counts}`);
-  assert.equal(counts.at(-1), 7, `${counts}`);
-});
+onWorld(
+  'streams are also added for traffic sent by the host that accepts the connections',
+  (world) => {
+    const count = startBoth(world);
+    world.network.loads.set('b', LOAD);
+    const counts = watch(world, count, 6);
+    assert.equal(Math.max(...counts), 8, `${counts}`);
+    assert.equal(counts.at(-1), 7, `${counts}`);
+  },
+);
 
-onWorld('a link with nothing to send keeps its streams', (world) => {
+onWorld('an idle link keeps its stream count', (world) => {
   const count = startBoth(world);
   assert.deepEqual([...new Set(watch(world, count, 5))], [4]);
 });
 
-onWorld('streams lost on the way up come back and the climb goes on', (world) => {
+onWorld('streams lost during tuning are reopened, and tuning continues', (world) => {
   const count = startBoth(world);
   world.network.loads.set('a', LOAD);
   world.run(1.4 * SECOND_US);
@@ -59,7 +62,7 @@ onWorld('streams lost on the way up come back and the climb goes on', (world) =>
   assert.equal(count(), 7);
 });
 
-onWorld('whatever a peer wishes, the number of streams stays within its bounds', (world) => {
+onWorld('the stream count stays between 1 and 64 whatever the peer requests', (world) => {
   const a = world.start('a', ['b'], { streams: 'auto' });
   const b = world.start('b', ['a'], { streams: 'auto' });
   world.until(() => streamsOf(a) === 4 && streamsOf(b) === 4);
@@ -76,7 +79,7 @@ onWorld('whatever a peer wishes, the number of streams stays within its bounds',
   assert.deepEqual([a.reports.length, b.reports.length], [1, 1]);
 });
 
-onWorld('a link with a fixed number of streams grants no wish', (world) => {
+onWorld('a link with a fixed stream count ignores a peer that requests another stream', (world) => {
   const [a, b] = [world.start('a', ['b']), world.start('b', ['a'])];
   world.until(() => streamsOf(a) === 3 && streamsOf(b) === 3);
   const envelope = { from: 'link', to: 'link', linkLaneWish: { add: true } };

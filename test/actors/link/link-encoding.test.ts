@@ -32,16 +32,19 @@ function limit(bytesPerSec: number): LinkCommand {
   return { type: 'setMaxBandwidth', bytesPerSec, operatorsBytesPerSec: bytesPerSec };
 }
 
-onWorld('the first pages over 1 Gbit/s are encoded, and the next need no probe', (world) => {
-  const { probes, after } = linkOf(world, 118e6);
-  assert.deepEqual(after({ type: 'willSend', bytes: 2 ** 20 }), RAW, 'too small for a probe');
-  after(WILL_SEND);
-  assert.deepEqual(probes, [GIGABIT]);
-  world.run(5 * SECOND_US);
-  assert.deepEqual([after(WILL_SEND), probes.length], [GIGABIT, 1]);
-});
+onWorld(
+  'a 1 Gbit/s link is probed once before its first large transfer, and then encodes pages',
+  (world) => {
+    const { probes, after } = linkOf(world, 118e6);
+    assert.deepEqual(after({ type: 'willSend', bytes: 2 ** 20 }), RAW, 'too small for a probe');
+    after(WILL_SEND);
+    assert.deepEqual(probes, [GIGABIT]);
+    world.run(5 * SECOND_US);
+    assert.deepEqual([after(WILL_SEND), probes.length], [GIGABIT, 1]);
+  },
+);
 
-onWorld('a fast link sends raw, until a transfer shows that it has become slow', (world) => {
+onWorld('a fast link sends raw pages until a transfer shows that it has become slow', (world) => {
   const { bulk, probes, after } = linkOf(world, 1180e6);
   after(WILL_SEND);
   assert.deepEqual(probes, [RAW]);
@@ -56,28 +59,34 @@ onWorld('a fast link sends raw, until a transfer shows that it has become slow',
   assert.deepEqual([after(WILL_SEND), probes.length], [GIGABIT, 1]);
 });
 
-onWorld('a link encodes under a low limit at once, unless it is pinned to datacenter', (world) => {
-  const { probes, after } = linkOf(world, 1180e6);
-  const limited = { kind: 'adaptive', reason: 'limit', wireBytesPerSec: 30e6 };
-  assert.deepEqual(after(limit(30e6)), limited);
-  assert.deepEqual([after(WILL_SEND), probes], [limited, []]);
-  assert.deepEqual(after({ type: 'setMode', policy: 'datacenter' }), RAW);
-  assert.deepEqual(after({ type: 'setMode', policy: 'auto' }), limited);
-  assert.deepEqual(after(limit(0)), RAW);
-  const cpuCap = { type: 'setMaxBandwidth', bytesPerSec: 30e6, operatorsBytesPerSec: 0 } as const;
-  assert.deepEqual(after(cpuCap), RAW);
-});
+onWorld(
+  'a low bandwidth limit turns on page encoding at once, unless the link is forced to datacenter mode',
+  (world) => {
+    const { probes, after } = linkOf(world, 1180e6);
+    const limited = { kind: 'adaptive', reason: 'limit', wireBytesPerSec: 30e6 };
+    assert.deepEqual(after(limit(30e6)), limited);
+    assert.deepEqual([after(WILL_SEND), probes], [limited, []]);
+    assert.deepEqual(after({ type: 'setMode', policy: 'datacenter' }), RAW);
+    assert.deepEqual(after({ type: 'setMode', policy: 'auto' }), limited);
+    assert.deepEqual(after(limit(0)), RAW);
+    const cpuCap = { type: 'setMaxBandwidth', bytesPerSec: 30e6, operatorsBytesPerSec: 0 } as const;
+    assert.deepEqual(after(cpuCap), RAW);
+  },
+);
 
-onWorld('a migration that does not converge keeps its encoding until it ends', (world) => {
-  const { after } = linkOf(world, 1180e6);
-  const forced = { kind: 'adaptive', reason: 'convergence' };
-  after({ type: 'press', migrationId: 'm1', what: 'compress', done: () => {} });
-  assert.deepEqual(after({ type: 'setMode', policy: 'datacenter' }), forced);
-  assert.deepEqual(after({ type: 'release', migrationId: 'm2' }), forced);
-  assert.deepEqual(after({ type: 'release', migrationId: 'm1' }), RAW);
-});
+onWorld(
+  'encoding forced by a migration that does not converge stays on until that migration ends',
+  (world) => {
+    const { after } = linkOf(world, 1180e6);
+    const forced = { kind: 'adaptive', reason: 'convergence' };
+    after({ type: 'press', migrationId: 'm1', what: 'compress', done: () => {} });
+    assert.deepEqual(after({ type: 'setMode', policy: 'datacenter' }), forced);
+    assert.deepEqual(after({ type: 'release', migrationId: 'm2' }), forced);
+    assert.deepEqual(after({ type: 'release', migrationId: 'm1' }), RAW);
+  },
+);
 
-onWorld('forced encoding ends with the connection, whose migration may end unheard', (world) => {
+onWorld('forced encoding is turned off when the connection is lost', (world) => {
   const { bulk, after } = linkOf(world, 1180e6);
   after({ type: 'press', migrationId: 'm1', what: 'compress', done: () => {} });
   world.crash('b');

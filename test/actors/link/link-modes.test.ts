@@ -40,42 +40,51 @@ function force(node: TestNode, policy: LinkModeStatus['policy']): void {
   assert.equal(ups(node).at(-1)?.link.tell({ type: 'setMode', policy }), 'accepted');
 }
 
-onWorld('an operator at either side changes the mode of both, and can let it go', (world) => {
-  const [a, b] = startBoth(world);
-  force(a, 'internet');
-  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-  force(b, 'hybrid');
-  world.run(SECOND_US);
-  assert.deepEqual(modesOf(a, b), ['internet', 'internet'], 'the more cautious word counts');
-  force(a, 'auto');
-  world.until(() => modesOf(a, b).every((mode) => mode === 'hybrid'));
-  const change = statusOf(a)?.change;
-  assert.equal(change?.outcome, 'agreed');
-  assert.match(change?.reason ?? '', /an operator at the peer/);
-  assert.equal(statusOf(b)?.policy, 'hybrid');
-});
-
-onWorld('a change tunes streams, chunks and congestion control on both sides', (world) => {
-  const [a, b] = startBoth(world);
-  force(b, 'hybrid');
-  world.until(() => streamsOf(a) === 6 && streamsOf(b) === 6);
-  for (const node of [a, b]) {
-    const bulk = ups(node).at(-1)?.bulk;
-    assert.equal(bulk?.tuning().chunkBytes, 512 * 1024);
-    assert.ok(bulk?.lanes().lanes.every((lane) => lane.congestionControl === 'bbr'));
-  }
-});
-
-onWorld('a kernel without the algorithm gets the one that every kernel has', (world) => {
-  world.network.refusedCongestion = 'bbr';
-  const [a, b] = startBoth(world);
-  force(a, 'internet');
-  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-  assert.equal(statusOf(a)?.change?.outcome, 'agreed');
-});
+onWorld(
+  'a link mode forced on either host applies to both, until it is set back to auto',
+  (world) => {
+    const [a, b] = startBoth(world);
+    force(a, 'internet');
+    world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+    force(b, 'hybrid');
+    world.run(SECOND_US);
+    assert.deepEqual(modesOf(a, b), ['internet', 'internet'], 'the more cautious word counts');
+    force(a, 'auto');
+    world.until(() => modesOf(a, b).every((mode) => mode === 'hybrid'));
+    const change = statusOf(a)?.change;
+    assert.equal(change?.outcome, 'agreed');
+    assert.match(change?.reason ?? '', /an operator at the peer/);
+    assert.equal(statusOf(b)?.policy, 'hybrid');
+  },
+);
 
 onWorld(
-  'a link whose round trips become long goes to hybrid, then to the internet, by itself',
+  'a mode change adjusts stream count, chunk size and congestion control on both hosts',
+  (world) => {
+    const [a, b] = startBoth(world);
+    force(b, 'hybrid');
+    world.until(() => streamsOf(a) === 6 && streamsOf(b) === 6);
+    for (const node of [a, b]) {
+      const bulk = ups(node).at(-1)?.bulk;
+      assert.equal(bulk?.tuning().chunkBytes, 512 * 1024);
+      assert.ok(bulk?.lanes().lanes.every((lane) => lane.congestionControl === 'bbr'));
+    }
+  },
+);
+
+onWorld(
+  'a mode change succeeds even if the kernel lacks its congestion control algorithm',
+  (world) => {
+    world.network.refusedCongestion = 'bbr';
+    const [a, b] = startBoth(world);
+    force(a, 'internet');
+    world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+    assert.equal(statusOf(a)?.change?.outcome, 'agreed');
+  },
+);
+
+onWorld(
+  'a link switches to hybrid and then to internet mode as its round-trip time grows',
   (world) => {
     const [a, b] = startBoth(world);
     world.run(10 * SECOND_US);
@@ -95,18 +104,21 @@ onWorld(
   },
 );
 
-onWorld('a link that is busy and narrow goes to the internet within two seconds', (world) => {
-  const [a, b] = startBoth(world);
-  world.run(2 * SECOND_US);
-  world.network.loads.set('b', { laneBytesPerSec: 1e6, wireBytesPerSec: 4e6 });
-  const sinceUs = world.nowUs;
-  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-  assert.ok(world.nowUs - sinceUs < 2.5 * SECOND_US, 'it looks once a second until it is busy');
-  const change = statusOf(a)?.change;
-  assert.match(change?.reason ?? '', /measured by the peer/);
-});
+onWorld(
+  'a saturated low-bandwidth link switches to internet mode within about two seconds',
+  (world) => {
+    const [a, b] = startBoth(world);
+    world.run(2 * SECOND_US);
+    world.network.loads.set('b', { laneBytesPerSec: 1e6, wireBytesPerSec: 4e6 });
+    const sinceUs = world.nowUs;
+    world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+    assert.ok(world.nowUs - sinceUs < 2.5 * SECOND_US, 'it looks once a second until it is busy');
+    const change = statusOf(a)?.change;
+    assert.match(change?.reason ?? '', /measured by the peer/);
+  },
+);
 
-onWorld('the mode outlives the session, and the peer that restarted is told', (world) => {
+onWorld('a forced link mode survives a restart of the peer, which adopts it again', (world) => {
   const [a] = startBoth(world);
   force(a, 'internet');
   world.until(() => modesOf(a).includes('internet'));
@@ -116,43 +128,49 @@ onWorld('the mode outlives the session, and the peer that restarted is told', (w
   assert.deepEqual(modesOf(a), ['internet']);
 });
 
-onWorld('a flapping way changes the mode no more often than is allowed', (world) => {
-  const [a] = startBoth(world);
-  world.network.loads.set('a', { laneBytesPerSec: 500e6, wireBytesPerSec: 1e9 });
-  for (let turn = 0; turn < 12; turn += 1) {
-    world.network.latencyUs = turn % 2 === 0 ? 80_000 : 500;
-    world.run(10 * SECOND_US);
-  }
-  const changes = new Set(
-    a.reports.flatMap((report) =>
-      report.type === 'linkMode' && report.status.change ? [report.status.change.number] : [],
-    ),
-  );
-  assert.ok(changes.size >= 2 && changes.size <= 4, `${changes.size} in two minutes`);
-});
+onWorld(
+  'flapping latency changes the link mode no more often than the rate limit allows',
+  (world) => {
+    const [a] = startBoth(world);
+    world.network.loads.set('a', { laneBytesPerSec: 500e6, wireBytesPerSec: 1e9 });
+    for (let turn = 0; turn < 12; turn += 1) {
+      world.network.latencyUs = turn % 2 === 0 ? 80_000 : 500;
+      world.run(10 * SECOND_US);
+    }
+    const changes = new Set(
+      a.reports.flatMap((report) =>
+        report.type === 'linkMode' && report.status.change ? [report.status.change.number] : [],
+      ),
+    );
+    assert.ok(changes.size >= 2 && changes.size <= 4, `${changes.size} in two minutes`);
+  },
+);
 
-onWorld('a migration that does not converge gets what its link has left to give', (world) => {
-  const [a, b] = startBoth(world);
-  const press = (node: TestNode, what: 'compress' | 'streams'): string | null => {
-    const answers: Outcome<void>[] = [];
-    const done = (outcome: Outcome<void>): void => void answers.push(outcome);
-    ups(node).at(-1)?.link.tell({ type: 'press', migrationId: 'm1', what, done });
-    world.until(() => answers.length === 1);
-    const [answer] = answers;
-    return answer?.ok === false ? answer.error.message : null;
-  };
-  assert.equal(press(a, 'compress'), null);
-  assert.equal(press(a, 'streams'), null);
-  world.until(() => streamsOf(a) === 5);
-  assert.equal(press(b, 'streams'), null, 'who does not dial wishes for it');
-  world.until(() => streamsOf(a) === 6);
-  ups(a).at(-1)?.link.tell({ type: 'release', migrationId: 'm1' });
-  force(a, 'internet');
-  world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-  assert.match(press(a, 'compress') ?? '', /already uses adaptive compression/);
-});
+onWorld(
+  'a migration that does not converge can request compression and more streams from its link',
+  (world) => {
+    const [a, b] = startBoth(world);
+    const press = (node: TestNode, what: 'compress' | 'streams'): string | null => {
+      const answers: Outcome<void>[] = [];
+      const done = (outcome: Outcome<void>): void => void answers.push(outcome);
+      ups(node).at(-1)?.link.tell({ type: 'press', migrationId: 'm1', what, done });
+      world.until(() => answers.length === 1);
+      const [answer] = answers;
+      return answer?.ok === false ? answer.error.message : null;
+    };
+    assert.equal(press(a, 'compress'), null);
+    assert.equal(press(a, 'streams'), null);
+    world.until(() => streamsOf(a) === 5);
+    assert.equal(press(b, 'streams'), null, 'who does not dial wishes for it');
+    world.until(() => streamsOf(a) === 6);
+    ups(a).at(-1)?.link.tell({ type: 'release', migrationId: 'm1' });
+    force(a, 'internet');
+    world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
+    assert.match(press(a, 'compress') ?? '', /already uses adaptive compression/);
+  },
+);
 
-onWorld('a link whose streams an operator set gets no more of them', (world) => {
+onWorld('a link with a fixed stream count refuses a request for more streams', (world) => {
   const a = world.start('a', ['b'], { streams: 2 });
   world.start('b', ['a'], { streams: 2 });
   world.until(() => streamsOf(a) === 2);

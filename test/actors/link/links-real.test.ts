@@ -96,7 +96,7 @@ function streamsOf(node: RealNode): number {
   return lastUp(node)?.bulk.counters().streams ?? 0;
 }
 
-test('two nodes join over TLS and native streams, talk, and notice a restart', async () => {
+test("two nodes connect over TLS and native streams, exchange messages, and detect a peer's restart", async () => {
   const b = await start('b', [{ id: 'a', address: anyPort }]);
   const address = { host: '127.0.0.1', port: b.ports.controlPort };
   const a = await start('a', [{ id: 'b', address }]);
@@ -128,7 +128,7 @@ test('two nodes join over TLS and native streams, talk, and notice a restart', a
   assert.equal(lastUp(a)?.peerRestarted, true);
 });
 
-test('with streams auto, a busy native link tries a further stream or drops one that carries little, and loses no page', async () => {
+test('with streams set to auto, a busy link tries an extra stream or drops a slow one, and loses no page', async () => {
   const b = await start('b', [{ id: 'a', address: anyPort }], anyPort, { streams: 'auto' });
   const address = { host: '127.0.0.1', port: b.ports.controlPort };
   const a = await start('a', [{ id: 'b', address }], anyPort, { streams: 'auto' });
@@ -180,7 +180,7 @@ test('with streams auto, a busy native link tries a further stream or drops one 
   for (const each of [sender, receiver, region, landed]) each.close();
 });
 
-test('a bulk port that refuses is told with the reason of the kernel and what to open', async () => {
+test("a refused connection to the data port is reported with the kernel's error and the port to open", async () => {
   const b = await start('b', [{ id: 'a', address: anyPort }]);
   const address = { host: '127.0.0.1', port: b.ports.controlPort };
   const native = createNativeBulkTransport();

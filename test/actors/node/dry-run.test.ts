@@ -43,13 +43,13 @@ function check(logged: object, view = new NodeView()): string {
 
 const OURS = { owner: 'a', migration: null };
 
-test('a check fails where the log would refuse the migration', () => {
+test("a dry run fails if the cluster's log shows another owner or a migration in progress", () => {
   assert.equal(check(OURS), 'ok');
   assert.equal(check({ ...OURS, owner: 'c' }), 'ERR_DWCP_NOT_OWNER');
   assert.equal(check({ ...OURS, migration: { migrationId: 'm1' } }), 'ERR_DWCP_GUEST_STATE');
 });
 
-test('a check fails while the memory streams to the destination are blocked', () => {
+test('a dry run fails while the data connections to the destination are blocked', () => {
   const view = new NodeView();
   view.problems.set('b', new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'no bulk stream'));
   assert.equal(check(OURS, view), 'ERR_DWCP_PEER_UNREACHABLE');

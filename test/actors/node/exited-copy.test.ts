@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { Claims } from '../../../src/actors/node/custody/claims.ts';
 
 for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
-  test(`a migration hears that its ${copy} copy has exited`, () => {
+  test(`a migration is notified when its source VM process exits (state of the copy: ${copy})`, () => {
     const heard: unknown[] = [];
     const source = { copy: () => copy, ref: { tell: (message: unknown) => heard.push(message) } };
     const parts = {

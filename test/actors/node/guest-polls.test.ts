@@ -62,7 +62,7 @@ function questionsTo(count: number): readonly Record<Question, number[]>[] {
   return asked;
 }
 
-test('each of 100 idle VMs is asked as often as a single one, but few of them at once', () => {
+test('each of 100 idle VMs is polled as often as a single VM would be, with the polls staggered', () => {
   const asked = questionsTo(100);
   const limits = [
     { question: 'images', everyMs: 1_000, atOnce: 21 },

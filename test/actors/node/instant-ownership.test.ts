@@ -5,7 +5,7 @@ import { InstantOwnership } from './instant-ownership.ts';
 
 const register: OwnershipCommand = { type: 'register', vm: 'vm1', host: 'a' };
 
-test('hosts that share an instant log see one owner, later and not inside the call', () => {
+test('hosts that share the in-memory ownership log see the same owner, and proposals complete asynchronously', () => {
   const deferred: (() => void)[] = [];
   const log = new InstantOwnership({ hosts: ['a', 'b'], defer: (run) => deferred.push(run) });
   const [a, b] = [log.portOf('a'), log.portOf('b')];
@@ -21,7 +21,7 @@ test('hosts that share an instant log see one owner, later and not inside the ca
   assert.deepEqual(told, ['vm1 a']);
 });
 
-test('without a majority a patient command waits and another one is refused', () => {
+test('without a quorum, a proposal without a timeout waits and a proposal with a timeout fails', () => {
   const deferred: (() => void)[] = [];
   const log = new InstantOwnership({ hosts: ['a'], defer: (run) => deferred.push(run) });
   const run = (): void => {

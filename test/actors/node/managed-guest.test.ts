@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isStatusCurrent } from '../../../src/actors/node/managed-guest.ts';
 
-test('a migrating VM goes without polls only while it runs in pre-copy', () => {
+test('polling of a migrating VM is skipped only while the VM is running in pre-copy', () => {
   const isCurrent = (state: string, phase: string, shownId: string | null = 'm1'): boolean => {
     const managed = { guest: { reference: { name: 'vm' } }, epoch: 1, migrationId: 'm1' };
     const guests = new Map([['vm', { state, epoch: 1, migrationId: shownId }]]);

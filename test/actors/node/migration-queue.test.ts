@@ -37,7 +37,7 @@ async function twoNodes(limits: { readonly a: number; readonly b: number }) {
   return { log, storage, a, b };
 }
 
-it('a move that is asked for right after the start waits for its link, and for no unknown host', async () => {
+it('a migration requested right after startup waits for its link, but fails if the destination is unknown', async () => {
   const { a, b } = await twoNodes({ a: 4, b: 4 });
   const astray = migrate(a, { to: 'z' }, 'astray', { guestName: 'vm2', mayWait: true });
   await assert.rejects(astray, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
@@ -48,8 +48,8 @@ it('a move that is asked for right after the start waits for its link, and for n
   await stop(a, b);
 });
 
-describe('moves beyond the limit', () => {
-  it('wait, are shown as waiting, and go in the order in which they were asked for', async () => {
+describe('migrations beyond the concurrency limit', () => {
+  it('are queued, shown as waiting, and started in request order', async () => {
     const { a, b } = await twoNodes({ a: 1, b: 4 });
     connect(a, b);
     const began: string[] = [];
@@ -66,7 +66,7 @@ describe('moves beyond the limit', () => {
     await stop(a, b);
   });
 
-  it('wait also where the destination is the one that is full', async () => {
+  it('wait instead of failing when the destination is at its limit', async () => {
     const { a, b } = await twoNodes({ a: 4, b: 1 });
     connect(a, b);
     const failures: string[] = [];
@@ -79,7 +79,7 @@ describe('moves beyond the limit', () => {
     await stop(a, b);
   });
 
-  it('are cancelled while they wait, and another of the same guest is refused until then', async () => {
+  it('can be cancelled while queued, and block a second migration of the same VM', async () => {
     const { a, b } = await twoNodes({ a: 1, b: 4 });
     connect(a, b);
     const moves = moveAll(a);
@@ -95,7 +95,7 @@ describe('moves beyond the limit', () => {
     await stop(a, b);
   });
 
-  it('go on waiting in their order when the agent restarts, and begin when the link is back', async () => {
+  it('stay queued in order across an agent restart, and start when the link is up again', async () => {
     const { log, storage, a, b } = await twoNodes({ a: 1, b: 4 });
     connect(a, b).drop('prepareRequest');
     for (const move of moveAll(a)) move.catch(() => {});
@@ -112,7 +112,7 @@ describe('moves beyond the limit', () => {
   });
 });
 
-describe('migrations with more disks than their link carries', () => {
+describe("migrations that together exceed a link's limit on disks", () => {
   async function crowd(diskCounts: readonly number[]) {
     const log = newLog();
     const start = (id: string) => startTestNode(id, log, newStorage(), undefined, 8);
@@ -123,7 +123,7 @@ describe('migrations with more disks than their link carries', () => {
     return { a, b, move };
   }
 
-  it('wait for their turn, and are not overtaken by smaller ones', async (t) => {
+  it('are queued, and are not overtaken by migrations with fewer disks', async (t) => {
     const { a, b, move } = await crowd([16, 16, 16, 16, 0]);
     t.after(() => stop(a, b));
     connect(a, b).drop('prepareRequest');
@@ -137,7 +137,7 @@ describe('migrations with more disks than their link carries', () => {
     await until(() => waiting(a).length === 0, 'both have begun');
   });
 
-  it('all arrive', async (t) => {
+  it('all complete', async (t) => {
     const { a, b, move } = await crowd([16, 16, 16, 16, 16, 16, 16]);
     t.after(() => stop(a, b));
     connect(a, b);
@@ -145,7 +145,7 @@ describe('migrations with more disks than their link carries', () => {
     assert.equal(b.view.guests.size, 7);
   });
 
-  it('are refused by the destination if their source did not wait', async (t) => {
+  it('are refused by the destination if the source did not queue them', async (t) => {
     const { a, b } = await crowd([16, 16, 16, 16]);
     t.after(() => stop(a, b));
     connect(a, b).drop('fenced');
@@ -156,7 +156,7 @@ describe('migrations with more disks than their link carries', () => {
   });
 });
 
-it('a held migration leaves its place and its link to others', async () => {
+it('a migration held for cutover neither takes a concurrency slot nor limits the bandwidth of other migrations', async () => {
   const { a, b } = await twoNodes({ a: 1, b: 1 });
   connect(a, b);
   const options = { to: 'b', hold: true, holdIntervalMs: 10, maxBandwidth: 1_000 };
@@ -173,7 +173,7 @@ it('a held migration leaves its place and its link to others', async () => {
   await stop(a, b);
 });
 
-it('held migrations do not use up a link', async () => {
+it('a link at its limit of migrations held for cutover still carries an ordinary migration', async () => {
   const { log, a, b } = await twoNodes({ a: 4, b: 4 });
   connect(a, b);
   const hold = async (guestName: string): Promise<MigrationReceipt> => {

@@ -74,8 +74,8 @@ async function turns(): Promise<void> {
   for (let turn = 0; turn < 10; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 }
 
-describe('adopting a guest', () => {
-  it('registers it before it is opened, and manages it under the epoch of the log', async () => {
+describe('adopting a VM', () => {
+  it("registers the VM in the cluster's log before starting it, and uses the epoch from the log", async () => {
     const host = new Host();
     host.log.apply({ type: 'register', vm: 'old', host: 'b' });
     host.log.apply({ type: 'unregister', vm: 'old', host: 'b', epoch: 1 });
@@ -86,14 +86,14 @@ describe('adopting a guest', () => {
     );
   });
 
-  it('starts nothing without a majority', async () => {
+  it('does not start the VM without a quorum', async () => {
     const host = new Host();
     host.log.hasQuorum = false;
     assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_NO_QUORUM');
     assert.equal(host.opened, 0);
   });
 
-  it('starts nothing that another host owns, nor what came here by a migration', async () => {
+  it('does not start a VM that another host owns or that has migrated to this host', async () => {
     const host = new Host();
     host.log.apply({ type: 'register', vm: 'vm1', host: 'b' });
     assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_NOT_OWNER');
@@ -104,7 +104,7 @@ describe('adopting a guest', () => {
     assert.equal(host.opened, 0);
   });
 
-  it('starts what an operator claimed for this host, under the epoch of the claim', async () => {
+  it('starts a VM that an operator claimed for this host, with the epoch of the claim', async () => {
     const host = new Host();
     host.log.apply({ type: 'register', vm: 'vm1', host: 'b' });
     host.log.apply({ type: 'claim', vm: 'vm1', epoch: 1, host: 'a', operator: 'olga' });
@@ -115,7 +115,7 @@ describe('adopting a guest', () => {
     );
   });
 
-  it('gives the name back when the guest does not start or cannot be noted', async () => {
+  it('unregisters the name if the VM fails to start or its record cannot be stored', async () => {
     const host = new Host();
     const broken = new DwcpError('ERR_DWCP_GUEST_FAILED', 'no such machine');
     assert.equal(codeOf(await host.adopt('vm1', broken)), 'ERR_DWCP_GUEST_FAILED');
@@ -129,7 +129,7 @@ describe('adopting a guest', () => {
     assert.equal(codeOf(await host.adopt('vm1')), 'ok');
   });
 
-  it('kills a process that it started and cannot record, but not one that it adopted', async () => {
+  it('kills a process that it started if the record cannot be stored, but not a process that was already running', async () => {
     const host = new Host();
     host.noted = failed(new DwcpError('ERR_DWCP_STORAGE', 'full'));
     assert.equal(codeOf(await host.adopt('started')), 'ERR_DWCP_STORAGE');
@@ -138,7 +138,7 @@ describe('adopting a guest', () => {
     assert.deepEqual(states, ['killed', 'running']);
   });
 
-  it('keeps the name of a started process that can be neither recorded nor killed', async () => {
+  it('keeps the name registered if the started process can be neither recorded nor killed', async () => {
     const host = new Host();
     const error = new DwcpError('ERR_DWCP_STORAGE', 'full');
     host.noted = failed(error);
@@ -154,7 +154,7 @@ describe('adopting a guest', () => {
     assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_GUEST_STATE');
   });
 
-  it('starts no second one of what may run here and did not answer', async () => {
+  it('does not start a second copy of an unresponsive VM that may still be running on this host', async () => {
     const host = new Host();
     host.log.apply({ type: 'register', vm: 'vm1', host: 'a' });
     host.view.silent.set('vm1', 77);
@@ -165,7 +165,7 @@ describe('adopting a guest', () => {
     assert.equal(codeOf(await host.adopt('vm2')), 'ok');
   });
 
-  it('takes a name once, so that a second attempt does not unregister the first', async () => {
+  it('refuses the second of two concurrent attempts with one name, and keeps the first registered', async () => {
     const host = new Host();
     const [first, second] = await Promise.all([host.adopt('vm1'), host.adopt('vm1')]);
     assert.deepEqual([codeOf(first), codeOf(second)], ['ok', 'ERR_DWCP_GUEST_STATE']);
@@ -173,23 +173,23 @@ describe('adopting a guest', () => {
   });
 });
 
-describe('the voters of a group', () => {
+describe('the voters of a cluster', () => {
   const peers = [
     { id: 'c', host: 'c', port: 1 },
     { id: 'b', host: 'b', port: 1 },
   ];
 
-  it('are this host and all its peers where none are named', () => {
+  it('default to this host and all its peers', () => {
     assert.deepEqual(votersOf({ id: 'a', peers }), ['a', 'b', 'c']);
     assert.deepEqual(votersOf({ id: 'a', peers, group: { voters: [] } }), ['a', 'b', 'c']);
     assert.deepEqual(votersOf({ id: 'a', peers: [] }), ['a']);
   });
 
-  it('need not have this host among them, which then follows the group without a vote', () => {
+  it('need not include this host', () => {
     assert.deepEqual(votersOf({ id: 'a', peers, group: { voters: ['b', 'c'] } }), ['b', 'c']);
   });
 
-  it('are refused with a code when one is a stranger or doubled', () => {
+  it('are refused with a configuration error if a voter is unknown or listed twice', () => {
     for (const voters of [
       ['a', 'd'],
       ['a', 'b', 'b'],
@@ -200,8 +200,8 @@ describe('the voters of a group', () => {
   });
 });
 
-describe('a VM whose process ended during a migration that is still winding up', () => {
-  it('is said to be in a migration, and not to be unrecorded', async () => {
+describe('a VM whose process exited during a migration that has not finished yet', () => {
+  it('cannot be adopted again, and the error says that it is in a migration', async () => {
     const host = new Host();
     await host.adopt('vm');
     host.view.endedInMigration.add('vm');

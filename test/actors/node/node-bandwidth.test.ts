@@ -41,7 +41,7 @@ function wire(defaultBytesPerSec: number = 0): Wire {
   return { view, table, rates, operators, up };
 }
 
-test('a limit of a migration holds while it runs, changes at once, and ends with it', () => {
+test("a migration's bandwidth limit applies to its link, can be changed at once, and is removed when it ends", () => {
   const { table, rates, up, view } = wire();
   up('b');
   assert.equal(rates.get('b'), 0);
@@ -53,7 +53,7 @@ test('a limit of a migration holds while it runs, changes at once, and ends with
   assert.equal(rates.get('b'), 0);
 });
 
-test('migrations on one link share its bucket: the lowest limit counts, and other links are free', () => {
+test('migrations on one link share the lowest of their bandwidth limits, and other links stay unlimited', () => {
   const { table, rates, up } = wire();
   up('b');
   up('c');
@@ -68,7 +68,7 @@ test('migrations on one link share its bucket: the lowest limit counts, and othe
   assert.equal(rates.get('b'), 500);
 });
 
-test('a limit that was set before its link came is there when it comes, and when it comes back', () => {
+test('a bandwidth limit set before a link is up applies when the link connects and when it reconnects', () => {
   const { table, rates, up } = wire(70);
   table.setPeer('b', 30);
   assert.equal(rates.size, 0);
@@ -80,7 +80,7 @@ test('a limit that was set before its link came is there when it comes, and when
   assert.equal(rates.get('b'), 30);
 });
 
-test('the CPU limit holds the links that send, and leaves an idle one room to begin', () => {
+test('the CPU limit caps the bandwidth of sending links, and leaves an idle link a share to start with', () => {
   const { table, rates, up, view } = wire();
   const sent = new Map([
     ['b', 0],
@@ -115,7 +115,7 @@ test('the CPU limit holds the links that send, and leaves an idle one room to be
   assert.equal(rates.get('b'), 100e6);
 });
 
-test("a link is told the operator's limit beside the CPU cap, since only that calls for encoding", () => {
+test("a link receives the operator's bandwidth limit separately from the limit derived from the CPU cap", () => {
   const { table, rates, operators, up } = wire();
   up('b');
   table.setCpuCap('b', 50e6);
@@ -130,7 +130,7 @@ test("a link is told the operator's limit beside the CPU cap, since only that ca
   assert.equal(operators.get('b'), 0);
 });
 
-test('a link that comes up for a migration is told of its transfer, once', () => {
+test('a link that comes up for a pending migration is told the transfer size exactly once', () => {
   const links = new LinkTable(new NodeView());
   const told: LinkCommand[] = [];
   const tell = (command: LinkCommand) => (told.push(command) > 0 ? 'accepted' : 'full');

@@ -15,14 +15,14 @@ const MINIMAL: StartNodeOptions = {
   identity: { certFile: 'a.pem', keyFile: 'a.key', caFile: 'ca.pem' },
 };
 
-test('options in their range pass, also none of them', () => {
+test('node options within their ranges are accepted, and so is a minimal set of options', () => {
   assert.deepEqual(acceptNodeOptions(MINIMAL), MINIMAL);
   const some = { ...MINIMAL, streams: 'auto', chunkBytes: 65_536, maxConcurrentMigrations: 1 };
   assert.deepEqual(acceptNodeOptions(some as StartNodeOptions), some);
   acceptNodeOptions({ ...MINIMAL, streams: 512, windowBytes: 2 ** 32, maxCpuPercent: 6400 });
 });
 
-test('an option beyond its range is a coded error that names it, not an assertion', () => {
+test('an out-of-range node option is refused with a usage error that names the option', () => {
   const wrong: readonly Partial<StartNodeOptions>[] = [
     ...[{ streams: 0 }, { streams: 513 }, { streams: 1.5 }, { chunkBytes: 65_537 }],
     ...[{ chunkBytes: 2 ** 25 }, { windowBytes: 1 }, { maxConcurrentMigrations: 0 }],
@@ -40,7 +40,7 @@ test('an option beyond its range is a coded error that names it, not an assertio
   }
 });
 
-test('what no TypeScript lets through is refused by name as well', () => {
+test('missing, unknown, duplicate and wrongly typed node options are refused with an error that names them', () => {
   const refused = (more: object, message: RegExp): void =>
     assert.throws(() => acceptNodeOptions({ ...MINIMAL, ...more }), {
       code: 'ERR_DWCP_USAGE',
@@ -67,12 +67,12 @@ test('what no TypeScript lets through is refused by name as well', () => {
   refused({ peers: [{ id: 'b', host: 'b b', port: 7 }] }, /^peers\.0\.host cannot be "b b"/);
 });
 
-test('a port from the environment and an address in brackets are taken as they are meant', () => {
+test('a port given as a string and an IPv6 address in brackets are accepted and normalized', () => {
   const listen = { host: '[::1]', port: '7000' } as unknown as StartNodeOptions['listen'];
   assert.deepEqual(acceptNodeOptions({ ...MINIMAL, listen }).listen, { host: '::1', port: 7000 });
 });
 
-test('a bandwidth that no bucket can hold is refused', () => {
+test('a negative, fractional, infinite or too large bandwidth limit is refused', () => {
   acceptBandwidth(0);
   acceptBandwidth(Number.MAX_SAFE_INTEGER);
   for (const bytesPerSec of [-1, 0.5, Number.POSITIVE_INFINITY, 2 ** 60]) {
@@ -80,7 +80,7 @@ test('a bandwidth that no bucket can hold is refused', () => {
   }
 });
 
-test('a migration is asked for in words and numbers that it knows', () => {
+test('invalid migration options are refused with a usage error that names the option', () => {
   const options = { to: 'b', maxDowntimeMs: 100, maxDowntimeCeilingMs: 200 } as const;
   assert.deepEqual(acceptMigrateOptions(options), options);
   const wrong = [

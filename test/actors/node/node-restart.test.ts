@@ -9,7 +9,7 @@ import type { InstantOwnership } from './instant-ownership.ts';
 import { launch, newLog, newStorage, startTestNode, states, stop } from './node-world.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
-it('a name that no guest may have, and that is in the log since an earlier version, is let go', async () => {
+it('at startup, a node unregisters its own VMs with invalid names that an earlier release logged', async () => {
   const log = newLog();
   for (const vm of ['', 'a/b', 'Web Server 01']) log.apply({ type: 'register', vm, host: 'a' });
   log.apply({ type: 'register', vm: '..', host: 'b' });
@@ -20,7 +20,7 @@ it('a name that no guest may have, and that is in the log since an earlier versi
   await stop(a);
 });
 
-describe('a node that starts again', () => {
+describe('a restarted node', () => {
   async function leftBy(
     log: InstantOwnership,
     storage: Storage,
@@ -33,7 +33,7 @@ describe('a node that starts again', () => {
     return new SimulatedHypervisor({ defer: setImmediate }, a.hypervisor.copies);
   }
 
-  it('lets run what runs, and wakes what stands still only once the log says that it is its own', async () => {
+  it('leaves a running VM running, and resumes a paused VM only after the log confirms ownership', async () => {
     for (const state of ['running', 'paused'] as const) {
       const [log, storage] = [newLog(), newStorage()];
       const copies = await leftBy(log, storage, state);
@@ -47,7 +47,7 @@ describe('a node that starts again', () => {
     }
   });
 
-  it('kills what the log says is another host by now, and reports it', async () => {
+  it('kills its copy of a VM that another host now owns, and reports a fault', async () => {
     const [log, storage] = [newLog(), newStorage()];
     const copies = await leftBy(log, storage, 'running');
     log.apply({ type: 'claim', vm: 'vm', epoch: 1, host: 'c', operator: 'ada' });
@@ -64,7 +64,7 @@ describe('a node that starts again', () => {
     await stop(a);
   });
 
-  it('kills no guest older than the log whose name another host has registered', async () => {
+  it("does not kill a VM that predates the cluster's log when another host has registered the same name", async () => {
     const [log, storage] = [newLog(), newStorage()];
     const copies = await leftBy(newLog(), storage, 'running');
     await promised<void>((done) => upgrade(storage, '/data/a', done));
@@ -84,7 +84,7 @@ describe('a node that starts again', () => {
     }
   });
 
-  it('gives back in the log what died meanwhile, and what nobody moves any more', async () => {
+  it('unregisters a VM that died while the agent was down, even with an unfinished migration in the log', async () => {
     const [log, storage] = [newLog(), newStorage()];
     const copies = await leftBy(log, storage, 'killed');
     log.apply({ type: 'prepare', vm: 'vm', epoch: 1, migrationId: 'm1', from: 'a', to: 'b' });

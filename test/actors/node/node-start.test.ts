@@ -34,7 +34,7 @@ async function endGuests(node: DwcpNode): Promise<void> {
   await until(() => node.guests().length === 0, 'no guest is left');
 }
 
-test('a host stands once it heard of no leader for as long as its group is told to wait', async () => {
+test('a node starts an election only after the configured election timeout', async () => {
   const electionMs = 700;
   const dataDir = join(directory, 'patient');
   const began = performance.now();
@@ -48,7 +48,7 @@ test('a host stands once it heard of no leader for as long as its group is told 
   }
 });
 
-test('the certificate of another host is refused before anything starts', async () => {
+test("startNode refuses another host's certificate before it creates the data directory", async () => {
   const dataDir = join(directory, 'other');
   const message = /is the certificate of "a", not "b"/;
   const code = 'ERR_DWCP_IDENTITY';
@@ -56,7 +56,7 @@ test('the certificate of another host is refused before anything starts', async 
   assert.ok(!existsSync(dataDir));
 });
 
-test('a node tells when it is ready, and what changed; once it stopped nothing stays open', async () => {
+test('a node reports readiness and leader, owner and VM events, and after stop ends its events and refuses calls', async () => {
   const told: string[] = [];
   const node = await startNode({ ...options, dataDir: join(directory, 'ready') });
   node.events$.subscribe({
@@ -83,7 +83,7 @@ test('a node tells when it is ready, and what changed; once it stopped nothing s
   await assert.rejects(node.cancel('m1'), { code: 'ERR_DWCP_CLOSED' });
 });
 
-test('what waits for the group ends with the node, or when its caller gives up', async () => {
+test('calls that wait for a quorum fail when they time out or the node stops', async () => {
   const peers = [{ id: 'b', host: '127.0.0.1', port: 1 }];
   const node = await startNode({ ...options, peers, dataDir: join(directory, 'alone') });
   const guest = (name: string) => memoryGuest({ name, memoryBytes: MEMORY_BYTES });
@@ -95,7 +95,7 @@ test('what waits for the group ends with the node, or when its caller gives up',
   await Promise.all([open, ready]);
 });
 
-test('a node that is its own group owns its guests at once, and still after a restart', async () => {
+test('a single-node cluster owns an adopted VM at once, and still owns it after a restart', async () => {
   const first = await startNode(options);
   await first.adopt(memoryGuest({ name: 'vm1', memoryBytes: MEMORY_BYTES }));
   const owner = { vm: 'vm1', owner: 'a', epoch: 1, movingTo: null };
@@ -117,7 +117,7 @@ test('a node that is its own group owns its guests at once, and still after a re
   }
 });
 
-test('a node without its group says what is missing, and stays in it whatever it is told later', async () => {
+test('a node without a quorum names the missing hosts, and keeps its initial voters when its options change', async () => {
   const peers = [
     { id: 'b', host: '127.0.0.1', port: 1 },
     { id: 'c', host: '127.0.0.1', port: 1 },
@@ -134,7 +134,7 @@ test('a node without its group says what is missing, and stays in it whatever it
   await again.stop();
 });
 
-test('a data directory of the version before the log keeps its guest, which the log has then', async () => {
+test("a VM in a data directory that predates the cluster's log keeps running and is registered in the log", async () => {
   const dataDir = join(directory, 'earlier');
   const earlier = { ...options, dataDir };
   const first = await startNode(earlier);
@@ -157,7 +157,7 @@ test('a data directory of the version before the log keeps its guest, which the 
   }
 });
 
-test('a data directory with unsettled migrations of the version before is refused, and left as it was', async () => {
+test("a data directory with unfinished migrations from before the cluster's log is refused and left unchanged", async () => {
   for (const kind of ['fence', 'arrival', 'decision', 'claim']) {
     const dataDir = join(directory, `unsettled-${kind}`);
     mkdirSync(join(dataDir, kind), { recursive: true });

@@ -33,7 +33,7 @@ async function pairWithGuest(storages: { a?: Storage; b?: Storage } = {}) {
 
 describe('two nodes', () => {
   for (const verify of ['after', 'strict', 'off'] as const) {
-    it(`move a guest and say so with a receipt, verify ${verify}`, async () => {
+    it(`migrate a VM and return a receipt, with verify set to ${verify}`, async () => {
       const { log, a, b } = await pairWithGuest();
       const receipt = await migrate(a, { to: 'b', verify });
       assert.equal(receipt.verified, verify === 'off' ? null : true);
@@ -49,7 +49,7 @@ describe('two nodes', () => {
     });
   }
 
-  it('say that memory differs, and where the guest is then', async () => {
+  it('report a memory mismatch in the receipt, or with strict verification keep the VM on the source', async () => {
     for (const verify of ['after', 'strict'] as const) {
       const damaged = new SimulatedHypervisor({
         defer: setImmediate,
@@ -75,7 +75,7 @@ describe('two nodes', () => {
     }
   });
 
-  it('refuse a migration more than the limit, an unknown guest and an unknown peer', async () => {
+  it('refuse a migration beyond the concurrency limit, of an unknown VM, or to an unknown peer', async () => {
     const log = newLog();
     const [a, b] = [
       await startTestNode('a', log),
@@ -91,7 +91,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('refuse to move without a majority, and move once there is one', async () => {
+  it('refuse a migration without a quorum, and complete it once the quorum is back', async () => {
     const { log, a, b } = await pairWithGuest();
     log.hasQuorum = false;
     await assert.rejects(migrate(a, { to: 'b' }), {
@@ -105,7 +105,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('begin no move while too many given up ones wait for a majority', async () => {
+  it('refuse a new migration while 256 aborted migrations are waiting for a quorum', async () => {
     const { log, a, b } = await pairWithGuest();
     log.hasQuorum = false;
     for (let at = 0; at < 256; at += 1) {
@@ -122,7 +122,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('refuse to move what the log does not give them', async () => {
+  it('abort a logged migration that the source is not running, so that the VM can migrate again', async () => {
     const { log, a, b } = await pairWithGuest();
     const prepared = { type: 'prepare', vm: 'vm', epoch: 1, from: 'a', to: 'c' } as const;
     log.hasQuorum = false;
@@ -133,7 +133,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('keep the guest at the source when the link breaks before the fence, and try again', async () => {
+  it('keep the VM on the source if the link breaks before the freeze, and succeed on a retry', async () => {
     const { a, b, link: first } = await pairWithGuest();
     first.drop('loaded');
     const lost = migrate(a, { to: 'b' });
@@ -148,7 +148,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('stay stopped behind the fence until the group says abort, and run again by itself then', async () => {
+  it('keep the source VM frozen until the cluster commits the abort, and then resume it automatically', async () => {
     const { log, a, b, link } = await pairWithGuest();
     link.drop('fenced');
     const session = migrate(a, { to: 'b' });
@@ -173,7 +173,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('settle a fence of an earlier process before anything else', async () => {
+  it('keep a source VM frozen across an agent restart, and kill it once the destination confirms that it runs', async () => {
     const storage = newStorage();
     const { log, a, b, link } = await pairWithGuest({ a: storage });
     link.drop('resumed');
@@ -199,7 +199,7 @@ describe('two nodes', () => {
     await stop(restarted, b);
   });
 
-  it('run the guest at a destination that died right after its commit', async () => {
+  it('resume the VM when the destination agent restarts after dying between commit and resume', async () => {
     const storage = newStorage();
     const { log, a, b, link } = await pairWithGuest({ b: storage });
     void migrate(a, { to: 'b' }).catch(() => {});
@@ -231,7 +231,7 @@ describe('two nodes', () => {
     await stop(a, restarted);
   });
 
-  it('let a frozen copy go whose guest moved on since', async () => {
+  it('kill a frozen source copy once the log shows that the VM has migrated on to a third host', async () => {
     const { log, a, b, link } = await pairWithGuest();
     link.drop('resumed');
     void migrate(a, { to: 'b' }).catch(() => {});
@@ -244,7 +244,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('find a guest by its arrival when its own record could not be stored', async () => {
+  it('find a migrated VM after a restart by its arrival record if its VM record could not be stored', async () => {
     const storage = newStorage();
     const full: Storage = {
       list: (prefix, done) => storage.list(prefix, done),
@@ -266,7 +266,7 @@ describe('two nodes', () => {
     await stop(restarted);
   });
 
-  it('give a frozen copy back by an operator word in the log', async () => {
+  it("resume a frozen source copy when an operator claims the VM, and kill the destination's copy", async () => {
     const { log, a, b, link } = await pairWithGuest();
     link.drop('resumed');
     const session = migrate(a, { to: 'b' });
@@ -293,7 +293,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('claim a guest of a dead host that left no copy, to be started again', async () => {
+  it("let an operator claim a dead host's VM without a local copy, and report it as not resumed", async () => {
     const log = newLog();
     const c = await startTestNode('c', log);
     await assert.rejects(ask(c, claimBy('ada')), { code: 'ERR_DWCP_GUEST_UNKNOWN' });

@@ -28,16 +28,16 @@ function fateOf(state: Outcome<GuestState>, hasAllMemory: Outcome<boolean>): str
   return fate;
 }
 
-test('a post-copy arrival is kept when it runs, or is paused with all of its memory', () => {
+test('after an agent restart, an incoming post-copy VM is kept if it runs or is paused with all its memory', () => {
   assert.deepEqual(fateOf(succeeded('running'), succeeded(false)), ['found']);
   assert.deepEqual(fateOf(succeeded('paused'), succeeded(true)), ['found']);
 });
 
-test('a paused post-copy arrival that lacks memory is killed', () => {
+test('after an agent restart, a paused incoming post-copy VM that lacks memory is killed', () => {
   assert.deepEqual(fateOf(succeeded('paused'), succeeded(false)), ['killed', 'gone']);
 });
 
-test('a post-copy arrival that does not answer is left alive for a later search', () => {
+test('after an agent restart, an unresponsive incoming post-copy VM is left alive to be checked again later', () => {
   assert.deepEqual(fateOf(SILENT, succeeded(false)), ['detached', 'silent']);
   assert.deepEqual(fateOf(succeeded('paused'), SILENT), ['detached', 'silent']);
 });

@@ -7,7 +7,7 @@ import { seededStream } from '../../../src/util/seeded-stream.ts';
 import { FakeNode } from '../fake-node.ts';
 import { RECEIPT, STATUS } from '../samples.ts';
 
-test('faults of a factor of 3, injected into 20 % of noise, are found and little else', (t) => {
+test('threefold outliers in 20% noise are detected with at least 95% precision and 85% recall', (t) => {
   const random = seededStream(1);
   const uniform = (): number => (random.below(1e6) + 1) / 1e6;
   const normal = (): number =>
@@ -27,7 +27,7 @@ test('faults of a factor of 3, injected into 20 % of noise, are found and little
   assert.ok(precision >= 0.95 && recall >= 0.85);
 });
 
-test('a long stop and a link that slows down are counted, and an idle link is not', async (t) => {
+test('a long downtime and a slowed link are counted as anomalies, and an idle link is not', async (t) => {
   const node = new FakeNode();
   const registry = new Registry();
   let nowMs = 0;

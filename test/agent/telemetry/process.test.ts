@@ -5,7 +5,7 @@ import { Registry } from 'prom-client';
 import { addProcessSeries } from '../../../src/agent/telemetry/process.ts';
 import { until } from '../../util/until.ts';
 
-test("the event loop's lag shows a stall, and not the time between two samples", async (t) => {
+test('the event loop lag metric shows a stall, and does not include the sampling interval', async (t) => {
   const registry = new Registry();
   t.after(addProcessSeries(registry));
   const scrape = async (figure: string): Promise<number> => {

@@ -13,7 +13,7 @@ function spansOf(side: MigrationStatus['side'], changes: readonly Partial<Migrat
   return changes.flatMap((change, nowMs) => spans.see({ ...MOVE, side, ...change }, nowMs));
 }
 
-test('both hosts of a move make one trace, with a span for each round', () => {
+test('the source and the destination of a migration share one trace, with a span for each pre-copy round', () => {
   const end = { phase: 'completed' } as const;
   const source = spansOf('source', [{ round: 1 }, { round: 1 }, { round: 2 }, end, end]);
   const times = source.map(({ name, startMs, endMs }) => `${name} ${startMs}-${endMs}`);
@@ -24,7 +24,7 @@ test('both hosts of a move make one trace, with a span for each round', () => {
   }
 });
 
-test('spans wait for a collector that is away, within a bound, and are sent once', async (t) => {
+test('spans are buffered up to a limit while the collector is unavailable, and delivered once', async (t) => {
   const statuses = [503, 200];
   const bodies: string[] = [];
   t.mock.method(globalThis, 'fetch', async (url: URL, { body }: { body: string }) => {

@@ -91,12 +91,16 @@ async function look(view: string, wanted: string): Promise<string> {
   return text;
 }
 
-test('without a link the page says how to get one', { skip }, async () => {
+test('without a login link, the web UI shows no data and explains how to get a link', {
+  skip,
+}, async () => {
   await browser.go(address);
   assert.doesNotMatch(await browser.textWith('Run "dwcp ui"'), /web-1/);
 });
 
-test('a link opens the page, is gone from the address, and names stay text', { skip }, async () => {
+test('a login link opens the web UI and its token is removed from the URL, and HTML in VM names is escaped', {
+  skip,
+}, async () => {
   await browser.go('about:blank');
   await browser.go(`${address}/moves#t=${access.invite('ann')}`);
   const text = await browser.textWith('web-1');
@@ -107,7 +111,7 @@ test('a link opens the page, is gone from the address, and names stay text', { s
   assert.equal(await browser.evaluate('document.title'), 'a Migrations');
 });
 
-test('what happens is on the page without another load', { skip }, async () => {
+test('a new migration appears in the web UI without a reload', { skip }, async () => {
   await browser.evaluate('window.isSame = true');
   node.migrationList = [
     { ...running, migrationId: 'm4', guest: 'newcomer' },
@@ -117,7 +121,7 @@ test('what happens is on the page without another load', { skip }, async () => {
   assert.equal(await browser.evaluate('window.isSame'), true);
 });
 
-test('every view has an address, and shows what the agent knows', { skip }, async () => {
+test("every view has its own URL and shows the agent's data", { skip }, async () => {
   await look('moves', 'web-1');
   assert.match(await look('vms', 'vm9'), /migrating to b/);
   const hosts = await look('hosts', 'no bulk stream');
@@ -154,12 +158,14 @@ test('the first view is an overview, and every view shows a lost quorum', { skip
   node.groupView = healthy;
 });
 
-test('a filter is a part of the address', { skip }, async () => {
+test('a filter in the URL limits the rows shown', { skip }, async () => {
   await browser.go(`${address}/vms?filter=vm9`);
   assert.match(await browser.textWith('vm9'), /8 more do not match/);
 });
 
-test('a button asks the agent, and the page tells what the agent answered', { skip }, async () => {
+test("a button sends its action to the agent, and the web UI shows the agent's error", {
+  skip,
+}, async () => {
   await look('moves', 'newcomer');
   await browser.evaluate('window.confirm = () => true; document.querySelector("button").click()');
   await browser.textWith('ERR_DWCP_MIGRATION_UNKNOWN: no migration m4');
@@ -174,7 +180,9 @@ test('a long table shows its last rows on request', { skip }, async () => {
   await browser.textWith('vm249');
 });
 
-test('eight tabs share six connections, and each is fresh once shown', { skip }, async () => {
+test("eight tabs work within the browser's six-connection limit, and each is up to date when shown", {
+  skip,
+}, async () => {
   const tabs: string[] = [];
   while (tabs.length < 8) {
     const tab = await browser.openTab(`${address}/vms`);

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { History } from '../../../src/agent/web-ui/history.ts';
 import { FakeNode } from '../fake-node.ts';
 
-test('an hour is kept and no more, in columns of equal length', () => {
+test('the history keeps only the last hour of samples, in columns of equal length', () => {
   const node = new FakeNode();
   const history = new History(node);
   for (let turn = 0; turn < 800; turn += 1) {

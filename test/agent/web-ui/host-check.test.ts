@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isOwnHost } from '../../../src/agent/web-ui/host-check.ts';
 
-test('an agent answers to its address, localhost and its names, with any port', () => {
+test("the Host header check accepts the agent's address, localhost and its configured names, with any port", () => {
   const names = ['Host-A.example', 'a'];
   for (const [header, address] of [
     ['10.0.0.1:7003', '10.0.0.1'],
@@ -18,7 +18,7 @@ test('an agent answers to its address, localhost and its names, with any port', 
   }
 });
 
-test('an agent does not answer to a foreign name, another address or none', () => {
+test('the Host header check refuses foreign names, other addresses, and malformed or missing headers', () => {
   for (const header of [
     ...['evil.example', 'localhost.evil.example', 'a.evil.example', '10.0.0.2', '0.0.0.0'],
     ...['', ' ', ':7003', '[]', 'a@10.0.0.1', 'localhost:7003:1', 'http://localhost'],

@@ -23,7 +23,7 @@ class FakeReader extends EventEmitter {
   end(): void {}
 }
 
-test('who does not read costs one event, and gets everything once there is room', (context) => {
+test('a client that stops reading gets no further events, and gets a new snapshot once its buffer drains', (context) => {
   mock.timers.enable({ apis: ['setInterval'] });
   context.after(() => mock.timers.reset());
   let value = 0;
@@ -50,7 +50,7 @@ function connect(feed: LiveFeed, lastId?: string): FakeReader {
   return connection;
 }
 
-test('a reader whose stream is cut at 100 random bytes misses no change', (context) => {
+test('a client whose event stream is cut at 100 random offsets misses no change after reconnecting', (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
   const random = seededStream(1);
   const documents = new Map<string, object>();
@@ -83,7 +83,7 @@ test('a reader whose stream is cut at 100 random bytes misses no change', (conte
   assert.equal(reader.types.filter((type) => type === 'snapshot').length, 3);
 });
 
-test('a megabyte of patches is not kept for a reader that left', (context) => {
+test('a client that reconnects after about a megabyte of patches gets a snapshot instead', (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
   let looks = 0;
   const feed = new LiveFeed(() => new Map([['vms/a', { text: `${looks++}`.padEnd(100_000) }]]));

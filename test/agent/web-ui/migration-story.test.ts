@@ -17,19 +17,19 @@ const running: MigrationStatus = {
   reason: 'sending',
 };
 
-test('a move that catches up ends within a range around remaining by the rate that is left', () => {
+test('a converging migration shows an ETA range around remaining bytes divided by the net transfer rate', () => {
   const { sentence, endsInMs } = new MigrationStoryBuilder().tell(running, 0);
   assert.ok(endsInMs !== null && endsInMs.low < 10_000 && endsInMs.high > 10_000);
   assert.equal(sentence, 'Ends in 6 to 20 s.');
 });
 
-test('a guest that writes as fast as the link carries is said not to converge, with both rates', () => {
+test('a VM that dirties memory almost as fast as the link sends it is shown as not converging, with both rates', () => {
   const told = new MigrationStoryBuilder().tell({ ...running, dirtyBytesPerSec: 95 * MIB }, 0);
   assert.match(told.sentence, /^Does not converge: the guest writes 95.0 MiB\/s.* 100 MiB\/s/);
   assert.equal(told.endsInMs, null);
 });
 
-test('a move that stands still says for how long, and goes on when bytes arrive', () => {
+test('a stalled migration shows how long it has made no progress, until more bytes are acknowledged', () => {
   const teller = new MigrationStoryBuilder();
   teller.tell(running, 0);
   assert.match(teller.tell(running, 9_000).sentence, /^Ends in/);
@@ -38,7 +38,7 @@ test('a move that stands still says for how long, and goes on when bytes arrive'
   assert.match(teller.tell(moved, 13_000).sentence, /^Ends in/);
 });
 
-test('the bar never goes back, however much the guest writes again', () => {
+test('the progress bar never moves backwards when the VM dirties more memory', () => {
   const teller = new MigrationStoryBuilder();
   const shares = [900, 200, 700, 150, 999].map(
     (left) => teller.tell({ ...running, remainingBytes: left * MIB }, 0).share,
@@ -46,7 +46,7 @@ test('the bar never goes back, however much the guest writes again', () => {
   assert.deepEqual(shares, [0.1, 0.8, 0.8, 0.85, 0.85]);
 });
 
-test('the end is told: what it cost, or what went wrong and what to do', () => {
+test('a finished migration shows its duration and downtime, or its error and hint', () => {
   const moved: MigrationStatus = { ...running, phase: 'completed', receipt: RECEIPT };
   assert.equal(
     new MigrationStoryBuilder().tell(moved, 0).sentence,
@@ -57,7 +57,7 @@ test('the end is told: what it cost, or what went wrong and what to do', () => {
   assert.equal(new MigrationStoryBuilder().tell(failed, 0).sentence, 'host b is full. Free some.');
 });
 
-test('the bar moves in the first round, and a destination raises no alarm for lack of rates', () => {
+test('the progress bar advances in the first round, and a destination without rates shows no stall warning', () => {
   assert.equal(new MigrationStoryBuilder().tell({ ...running, round: 0 }, 0).share, 0.5);
   const arriving = { ...running, side: 'destination', goodputBytesPerSec: 0 } as const;
   const teller = new MigrationStoryBuilder();

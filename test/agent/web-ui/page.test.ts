@@ -83,7 +83,7 @@ function moving(remainingBytes: number): void {
   node.migrationList = [{ ...STATUS, remainingBytes }];
 }
 
-test('a foreign host name gets 400 and no data, on every route', async () => {
+test('a request with a foreign Host header gets 400 and no data, on every route', async () => {
   for (const path of [...ROUTES, '/metrics', '/health']) {
     const { status, body } = await ask(path, { host: 'evil.example' });
     assert.deepEqual([path, status], [path, 400]);
@@ -92,7 +92,7 @@ test('a foreign host name gets 400 and no data, on every route', async () => {
   assert.equal((await ask('/moves.json', { host: 'host-a.example:7003' })).status, 200);
 });
 
-test('each view has its document, by name or by what the client accepts', async () => {
+test('a view is served as JSON for a .json path or a JSON Accept header, and otherwise as HTML', async () => {
   const [move] = JSON.parse((await ask('/moves.json')).body) as { vm: string; phase: string }[];
   assert.deepEqual([move?.vm, move?.phase], ['vm1', 'precopy']);
   const byHeader = await ask('/vms', { accept: 'application/json' });
@@ -102,7 +102,7 @@ test('each view has its document, by name or by what the client accepts', async 
   assert.match(`${html.headers['content-security-policy']}`, /^default-src 'self'/);
 });
 
-test('without a link there is the empty page, and no data', async () => {
+test('without a valid session, the HTML is served but data routes return 401', async () => {
   for (const path of ['/events', '/moves.json', '/history.json', '/why.json?vm=vm1']) {
     const { status, body } = await ask(path, { cookie: 'dwcp-a=guessed' });
     assert.deepEqual([path, status], [path, 401]);
@@ -111,7 +111,7 @@ test('without a link there is the empty page, and no data', async () => {
   assert.equal((await ask('/moves', { cookie: '' })).status, 200);
 });
 
-test('a link works once, within a minute, and is not spent by who only fetches it', async () => {
+test('a login link works once, expires after a minute, and is not used up by a GET request', async () => {
   const secret = access.invite('ann');
   assert.equal((await ask(`/login?${secret}`)).status, 405);
   assert.equal((await post(secret)).status, 204);
@@ -122,7 +122,7 @@ test('a link works once, within a minute, and is not spent by who only fetches i
   assert.equal((await ask('/moves.json')).status, 200, 'a session lasts longer');
 });
 
-test('another site cannot make a browser write here', async () => {
+test('a cross-site POST is refused with 403', async () => {
   for (const headers of [
     { origin: 'https://evil.example' },
     { origin: 'null' },
@@ -138,26 +138,26 @@ test('another site cannot make a browser write here', async () => {
   }
 });
 
-test('the last hour and the verdicts on a VM are asked for by their addresses', async () => {
+test("/history.json serves the recent history, and /why.json serves a VM's placement verdicts", async () => {
   const { body } = await ask('/history.json');
   assert.deepEqual(Object.keys(JSON.parse(body) as object).slice(0, 2), ['at', 'sentBytesPerSec']);
   assert.ok(Array.isArray(JSON.parse((await ask('/why.json?vm=vm1')).body)));
 });
 
-test('an address that is none ends nothing', async () => {
+test('a malformed URL causes no server error, and the server keeps running', async () => {
   for (const path of ['//', '/%', '/moves.json?%', '/..', '/why.json']) {
     assert.ok((await ask(path)).status < 500, path);
   }
   assert.equal((await ask('/group.json')).status, 200);
 });
 
-test('a view cannot be written', async () => {
+test('POST, PUT, DELETE and PATCH on a view return 405', async () => {
   for (const method of ['POST', 'PUT', 'DELETE', 'PATCH']) {
     assert.equal((await ask('/moves', {}, method)).status, 405);
   }
 });
 
-test('a reader hears all documents, then what changed', async () => {
+test('an event stream client receives a snapshot and then patches', async () => {
   moving(4096);
   const reader = listen();
   await until(() => reader.documents.has('moves/m1-source'));
@@ -172,7 +172,7 @@ test('a reader hears all documents, then what changed', async () => {
   reader.close();
 });
 
-test('a reader that names its last event gets only the changes since', async () => {
+test('a client that sends Last-Event-ID receives only the changes since that event', async () => {
   const first = listen();
   await until(() => first.types.length > 0);
   first.close();
@@ -183,7 +183,7 @@ test('a reader that names its last event gets only the changes since', async () 
   second.close();
 });
 
-test('one reader too many is refused with the reason, until another leaves', async () => {
+test('an event stream client beyond the limit of 32 gets 503 with the reason, until others disconnect', async () => {
   const readers = Array.from({ length: 32 }, () => listen());
   await until(() => {
     // The previous test's readers may still be disconnecting.
@@ -202,13 +202,13 @@ test('one reader too many is refused with the reason, until another leaves', asy
   next.close();
 });
 
-test('the whole page fits into 60 KB', () => {
+test('the compressed files of the web UI total less than 60 KB', () => {
   const files = readPageFiles();
   const packed = [...files.values()].reduce((sum, file) => sum + file.packed.length, 0);
   assert.ok(files.size === 14 && packed < 60_000, `${packed} bytes`);
 });
 
-test('an action needs its own origin, a session, a sound body and its word in page.actions', async () => {
+test('an action requires the same origin, a session, a valid body and an entry in page.actions', async () => {
   const act = (wish: object, headers = {}) =>
     ask('/actions', headers, 'POST', JSON.stringify(wish));
   const move = { type: 'move', vm: 'données', to: 'b' };
@@ -227,7 +227,7 @@ test('an action needs its own origin, a session, a sound body and its word in pa
   assert.match((await act({ type: 'cancel', id: 'gone' })).body, /^ERR_DWCP_MIGRATION_UNKNOWN/);
 });
 
-test('a thousand VMs are sent once, and a newcomer takes no change from other readers', async (t) => {
+test('1,000 unchanged VMs are sent only once, and a new client does not make other clients miss a change', async (t) => {
   const owner = { owner: 'a', epoch: 1, movingTo: null };
   node.ownerList = Array.from({ length: 1000 }, (_, at) => ({ vm: `vm${at}`, ...owner }));
   node.migrationList = [];

@@ -68,7 +68,7 @@ const server = defineActor<null, Order, Report>({
 
 export const awaitingCases: readonly EmbedderCase[] = [
   {
-    name: 'an actor awaits documents between messages, and its node stops without a fault',
+    name: 'an actor that awaits document calls handles one message at a time, and its node stops without a fault',
     actors: (host) => (host === 'host-1' ? [counter] : []),
     run: async (cluster) => {
       const actor = cluster.node('host-0').actor(counter, 'host-1');
@@ -86,7 +86,7 @@ export const awaitingCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: "a crashed actor's stream handlers end with its signal, or serve until it replaces them",
+    name: 'stream handlers of a crashed actor end if bound to its signal, and otherwise serve until replaced',
     actors: (host) => (host === 'host-1' ? [server] : []),
     run: async (cluster) => {
       const [sender, node] = [cluster.node('host-0'), cluster.node('host-1')];

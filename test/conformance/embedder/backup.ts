@@ -38,7 +38,7 @@ export const backupCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'of two restores at once, only one writes a document',
+    name: 'only one of two concurrent restores writes a missing document',
     async run(cluster) {
       const [a, b] = [cluster.node('host-0'), cluster.node('host-1')];
       await notes(a).put('x', null, PATIENT);
@@ -52,7 +52,7 @@ export const backupCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a backup mentions documents only if there are some, and has them without a quorum',
+    name: 'a backup has a documents section only if documents exist, and includes them even without a quorum',
     async run(cluster) {
       const node = cluster.node('host-0');
       await notes(node).list(PATIENT);

@@ -32,7 +32,7 @@ function range(count: number): number[] {
 
 export const documentCases: readonly EmbedderCase[] = [
   {
-    name: 'a document is read on every host as soon as it is written, and a revision is never reused',
+    name: 'a written document is immediately readable on another host, and a revision is never reused',
     async run(cluster) {
       const [here, there] = [notes(cluster, 'host-0'), notes(cluster, 'host-1')];
       assert.equal(await here.get('a'), null);
@@ -50,7 +50,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'of racing writes, one compare-and-set wins and every unconditional one succeeds',
+    name: 'exactly one concurrent compare-and-set write succeeds, and all unconditional writes succeed',
     async run(cluster) {
       const racing = HOSTS.map((host) => notes(cluster, host).put('a', 'x', { ifRevision: 0 }));
       const codes = await Promise.all(
@@ -75,7 +75,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a thousand writes at once are applied in order, and a flood is refused',
+    name: '1,000 concurrent writes are applied in order, and calls beyond the queue limit are refused',
     async run(cluster) {
       const documents = counts(cluster, 'host-1');
       const changes = record(documents);
@@ -90,7 +90,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'unusual names and values come back unchanged, and callers share no objects',
+    name: 'unusual document names and values round-trip unchanged, and values are copied',
     async run(cluster) {
       const documents = notes(cluster, 'host-0');
       const names = ['tenant/1', '__proto__', 'données 🙂', '\ufeff', ' ', '..', 'x'.repeat(255)];
@@ -112,7 +112,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'bad arguments are refused with their cause',
+    name: 'invalid arguments to document calls are refused with their cause',
     async run(cluster) {
       const documents = counts(cluster, 'host-0');
       const calls: readonly (readonly [() => unknown, RegExp])[] = [
@@ -140,7 +140,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a stored value that parse refuses is an error, and can be replaced',
+    name: 'reading a document that the parse function rejects fails, and the document can be overwritten',
     async run(cluster) {
       const revision = await notes(cluster, 'host-0').put('a', 'text');
       const documents = counts(cluster, 'host-1');
@@ -153,7 +153,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'changes$ reports a value that parse refuses and a throwing subscriber, and goes on',
+    name: 'changes$ reports a parse failure and a throwing subscriber as faults, and keeps emitting',
     async run(cluster) {
       const faults: string[] = [];
       cluster.node('host-0').events$.subscribe((event) => {
@@ -170,7 +170,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'at the quota a write is refused, until a document is deleted',
+    name: 'a write beyond the document quota is refused until a document is deleted',
     async run(cluster) {
       const documents = notes(cluster, 'host-0');
       const largest = 'x'.repeat(65_534);
@@ -185,7 +185,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a host that is cut off answers nothing, and catches up afterwards',
+    name: 'document calls on a partitioned host time out, and the host catches up when the partition heals',
     async run(cluster) {
       const [cut, other] = [counts(cluster, 'host-0'), counts(cluster, 'host-1')];
       await cut.put('a', 1);
@@ -210,7 +210,7 @@ export const documentCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'stopping ends calls and changes$, and documents outlast a restart of all hosts',
+    name: 'stopping a node fails pending calls and completes changes$, and documents survive a restart of all hosts',
     async run(cluster) {
       const before = counts(cluster, 'host-0');
       const revision = await before.put('a', 1);

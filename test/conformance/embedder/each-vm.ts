@@ -127,7 +127,7 @@ export const eachVmCases: readonly EmbedderCase[] = [
     }),
   },
   {
-    name: 'a start and a drain pass over the hosts whose program refuses the VM',
+    name: 'starting a VM and evacuating a host skip hosts whose prepare handler refuses the VM',
     run: withVm(async (cluster) => {
       const node = cluster.node('host-0');
       const all = followAll(cluster);

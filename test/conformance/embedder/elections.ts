@@ -23,7 +23,7 @@ function stand(node: DwcpNode, options: ElectOptions): { terms: Term[]; ended: P
 
 export const electionCases: readonly EmbedderCase[] = [
   {
-    name: 'a lease is handed over at an abort and at a stop, and messages and writes follow it',
+    name: 'a lease passes to another host on abort and on stop, and holderOf messages and ifHeld writes follow it',
     actors: () => [probe],
     async run(cluster) {
       const [a, b, c] = [cluster.node('host-0'), cluster.node('host-1'), cluster.node('host-2')];
@@ -62,7 +62,7 @@ export const electionCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a holder that is cut off steps down before the next term, and the log refuses its write',
+    name: 'a partitioned lease holder steps down before the next term starts, and its late write is refused',
     async run(cluster) {
       const [a, b] = [cluster.node('host-0'), cluster.node('host-1')];
       const first = stand(a, { ttlMs: 2000 });
@@ -84,7 +84,7 @@ export const electionCases: readonly EmbedderCase[] = [
 /** These depend on no link and on no real clock, so simulated nodes suffice. */
 export const candidacyCases: readonly EmbedderCase[] = [
   {
-    name: 'a callback that throws is a fault and runs again, but the loss of its lease is no fault',
+    name: 'an elect callback that throws is reported as a fault and runs again, but losing the lease is not a fault',
     async run(cluster) {
       const node = cluster.node('host-0');
       const faults = faultsOf(node);
@@ -108,7 +108,7 @@ export const candidacyCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a new candidacy waits for the callback of the last one, which does not delay a stop',
+    name: 'a new elect call waits for the previous callback to return, but stopping the node does not wait',
     async run(cluster) {
       const node = cluster.node('host-0');
       const leaving = new AbortController();
@@ -130,7 +130,7 @@ export const candidacyCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a lease does not wait behind a full queue of calls on documents',
+    name: 'acquiring a lease does not wait behind a full queue of document calls',
     async run(cluster) {
       const node = cluster.node('host-0');
       let written = 0;
@@ -147,7 +147,7 @@ export const candidacyCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'invalid arguments of an election throw, and so does one candidacy too many',
+    name: 'elect throws on invalid arguments and beyond the limit of 256 elections',
     async run(cluster) {
       const node = cluster.node('host-0');
       const usage = { code: 'ERR_DWCP_USAGE' };

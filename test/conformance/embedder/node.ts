@@ -5,7 +5,7 @@ import type { EmbedderCase } from './cluster.ts';
 
 export const nodeCases: readonly EmbedderCase[] = [
   {
-    name: 'an isolated host loses its peers, and gets them back',
+    name: 'an isolated host disconnects from its peers, and reconnects when the partition heals',
     run: async (cluster) => {
       const node = cluster.node('host-1');
       cluster.isolate('host-1');
@@ -15,7 +15,7 @@ export const nodeCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: "an exception in a publication's onProgress is a fault event, and the state arrives",
+    name: 'an exception in the onProgress callback of state.publish is reported as a fault, and the state arrives',
     run: async (cluster) => {
       const node = cluster.node('host-0');
       const codes: string[] = [];
@@ -28,7 +28,7 @@ export const nodeCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a stopped node refuses calls, and its successor knows the cluster',
+    name: 'a stopped node refuses calls, and knows the cluster members after a restart',
     run: async (cluster) => {
       const stopped = cluster.node('host-2');
       await cluster.stop('host-2');

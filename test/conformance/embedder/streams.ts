@@ -51,7 +51,7 @@ function faultsOf(node: DwcpNode): readonly unknown[] {
 
 const transferCases: readonly EmbedderCase[] = [
   {
-    name: 'streams of several sizes arrive whole with their headers, at once and in both directions',
+    name: 'concurrent streams of several sizes arrive intact with their headers, in both directions',
     run: async (cluster) => {
       const arrived: string[] = [];
       const headers = new Map<number, unknown>([
@@ -77,7 +77,7 @@ const transferCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a small write arrives alone, also after a pause, and strings are encoded',
+    name: 'a small write is delivered without further writes, also after an idle period, and strings are encoded',
     run: async (cluster) => {
       const { writer, reader } = await openPair(cluster);
       let heard = '';
@@ -96,7 +96,7 @@ const transferCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a writer may reuse its buffer after the callback',
+    name: 'a writer may reuse its buffer after the write callback',
     run: async (cluster) => {
       const { writer, reader } = await openPair(cluster);
       const read = checkContent(reader);
@@ -111,7 +111,7 @@ const transferCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a stalled reader holds back its own writer and no other',
+    name: 'a stalled reader applies back-pressure to its own writer only',
     run: async (cluster) => {
       const stalled = await openPair(cluster);
       let writtenBytes = 0;
@@ -157,7 +157,7 @@ const handlerCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a synchronous handler may pipe or listen',
+    name: 'a synchronous stream handler may use pipe or a data listener',
     run: async (cluster) => {
       const { streams } = cluster.node('host-1');
       const sink = new PassThrough();
@@ -193,7 +193,7 @@ const handlerCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'an exception of a handler fails the writer and is reported',
+    name: 'an exception in a stream handler fails the writer and is reported',
     run: async (cluster) => {
       const faults = faultsOf(cluster.node('host-1'));
       const bug = new Error('a bug');
@@ -273,7 +273,7 @@ const refusalCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'the streams to one host are limited, and a closed one makes room',
+    name: 'the number of streams to one host is limited, and closing one frees a slot',
     run: async (cluster) => {
       cluster.node('host-1').streams.accept('many', ({ stream }) => stream.resume());
       const open = () => cluster.node('host-0').streams.open('host-1', 'many');
@@ -287,7 +287,7 @@ const refusalCases: readonly EmbedderCase[] = [
 
 const faultCases: readonly EmbedderCase[] = [
   {
-    name: 'a destroyed or aborted writer fails the reader, and no listener is needed',
+    name: 'a destroyed or aborted writer fails the reader, and no error listener is required',
     run: async (cluster) => {
       const faults = faultsOf(cluster.node('host-1'));
       const cancelled = { code: 'ERR_DWCP_CANCELLED' };
@@ -309,7 +309,7 @@ const faultCases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a stream survives cuts while it opens, flows and finishes',
+    name: 'a stream survives connection losses while it opens, transfers data and finishes',
     run: async (cluster) => {
       const cuts: Promise<void>[] = [];
       const cut = (): void => void cuts.push(cutAndHeal(cluster));

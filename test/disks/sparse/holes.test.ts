@@ -136,7 +136,7 @@ for (const disk of DISKS) {
   };
 
   describe(`a ${format} disk of 16 TiB`, () => {
-    it('sends its data, keeps its holes, and takes a write to its last page', async () => {
+    it('is copied sparsely, including a write to its last page', async () => {
       const file = makeRaw(join(folder, `new-${format}`), []);
       if (format === 'qcow2') truncateSync(file, 0);
       const last = `write -P 7 ${sizeBytes - PAGE} 4k`;
@@ -147,13 +147,13 @@ for (const disk of DISKS) {
       assert.ok(statSync(file).blocks * 512 < 2 * MIB);
     });
 
-    it('clears the old data that a reused image has in its holes', async () => {
+    it('overwrites old data in a reused target image where the source has holes', async () => {
       // At 9 TiB the qcow2 disk has a hole over the data of its base.
       const file = await used('reused', [16 * PAGE, TIB, 9 * TIB, RAW_BYTES - 2 * PAGE]);
       assert.deepEqual(await copy(disk, file, 'unknown'), { sent: 33 + 4, different: [] });
     });
 
-    it("is found to differ where one image has data inside the other's hole", async () => {
+    it('fails verification where one image has data and the other has a hole', async () => {
       // The bitmap misses these writes, so the first copy is not brought up to date.
       for (const command of ['write -z -u 0 64k', 'write -P 1 12T 4k', 'flush'])
         await asGuest(qmp, `of-${format}`, command);
@@ -167,7 +167,7 @@ for (const disk of DISKS) {
   });
 }
 
-it('a read ends after 32 MiB of data, however far apart that is', async () => {
+it('a digest read ends after 32 MiB of data, however sparse the data is', async () => {
   const offsets = Array.from({ length: 33 }, (_, at) => at * 2 ** 38);
   const file = makeRaw(join(folder, 'spread'), offsets, MIB);
   const disk = copiedDisk({ file, sizeBytes: RAW_BYTES });
@@ -177,7 +177,7 @@ it('a read ends after 32 MiB of data, however far apart that is', async () => {
   assert.equal(pagesIn(first) * PAGE, 31 * 2 ** 38 + MIB);
 });
 
-it("disk work takes none of the threads of Node's pool", async () => {
+it("disk I/O completes while all threads of Node's thread pool are blocked", async () => {
   const fifo = join(folder, 'fifo');
   execFileSync('mkfifo', [fifo]);
   const poolSize = Number(process.env['UV_THREADPOOL_SIZE'] ?? 4);

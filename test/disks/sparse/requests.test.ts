@@ -66,7 +66,7 @@ for (const isOlder of [false, true]) {
     ['a pass over the dirty blocks', { bitmap: 'dirty' }, 1],
   ];
   for (const [pass, wanted, requestsMax] of passes) {
-    test(`${pass} crosses holes in long requests of ${isOlder ? 'an older' : 'this'} QEMU`, async (context) => {
+    test(`${pass} skips holes with few NBD block status requests on ${isOlder ? 'an older' : 'this'} QEMU`, async (context) => {
       const tap = await tapNbd(socketPath, serverPath, { isOlder });
       context.after(() => tap.close());
       const [region, pages] = [createSparseRegion(PAGES), createPageSet(PAGES)];
@@ -87,7 +87,7 @@ for (const isOlder of [false, true]) {
   }
 }
 
-test('a cleared block that still has its data fails the image', async (context) => {
+test('closing an image fails if a zeroed block still holds its old data', async (context) => {
   // An image connects on the event loop, so the tap needs another.
   const tap = new Worker(new URL('nbd-tap.js', import.meta.url), {
     workerData: [socketPath, serverPath, { ignoresZeros: true }],

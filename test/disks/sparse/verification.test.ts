@@ -62,12 +62,12 @@ function verify(
 
 const DATA = [5, 2 ** 31, 2 ** 32 - 1];
 
-test('a disk takes one block for each read of data', () => {
+test('verifying a sparse disk sends one digest block per read of data, and none for holes', () => {
   const { blocks, differentPages } = verify(DISK_BYTES_MAX, DATA, DATA);
   assert.deepEqual([blocks.length, differentPages], [3, 0]);
 });
 
-test("what either host has inside the other's hole is found", () => {
+test('verification finds data on either host where the other host has a hole', () => {
   const more = [5, 2 ** 31, 3e9, 3e9 + 7, 2 ** 32 - 1];
   for (const [source, destination] of [
     [DATA, more],
@@ -79,13 +79,13 @@ test("what either host has inside the other's hole is found", () => {
   }
 });
 
-test('an older destination gets one short run in each block', () => {
+test('an older destination receives digest blocks with a single run of limited length', () => {
   const { blocks, differentPages } = verify(2 ** 28, [5, 20_000], [5, 50_000], true);
   assert.ok(blocks.every((block) => block.length === 1 && pagesIn(block) <= DIGEST_BLOCK_PAGES));
   assert.equal(differentPages, 2);
 });
 
-test('a disk above 8 TiB is refused for an older destination, by its limit', () => {
+test('a disk above 8 TiB is refused for an older destination, with an error that states the limit', () => {
   const [fitting, large] = [[diskOf(2 ** 43)], [diskOf(2 ** 43 + 512)]];
   refuseTooLargeFor('b', [], fitting);
   refuseTooLargeFor('b', [LARGE_DISKS], large);

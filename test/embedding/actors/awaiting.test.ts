@@ -38,7 +38,7 @@ function startPuppet(context: TestContext) {
   return { ...host, puppet: host.actor(puppet), calls, call, rest };
 }
 
-test('the state of an asynchronous actor is inferred, from any thenable', async (context) => {
+test("an async actor's state type is inferred, and its initial state may be any thenable", async (context) => {
   const adder = defineActor({
     ...TYPES,
     name: 'adder',
@@ -58,7 +58,7 @@ test('the state of an asynchronous actor is inferred, from any thenable', async 
   assert.equal((await actor(adder).ask({})).message, '3');
 });
 
-test('messages and timers wait for the promise, within the limit of the mailbox', async (context) => {
+test('messages and timers wait until an async handler settles, and the mailbox limit still applies', async (context) => {
   const { puppet, calls, call, rest, actor } = startPuppet(context);
   puppet.tell({ token: 1 });
   const first = await call(0);
@@ -76,7 +76,7 @@ test('messages and timers wait for the promise, within the limit of the mailbox'
   assert.deepEqual([state, token], ['next', 2]);
 });
 
-test('an ask whose caller gave up is handled, and its reply answers no other', async (context) => {
+test('an ask that timed out is still handled, and its late reply is not delivered to another ask', async (context) => {
   const { puppet, call } = startPuppet(context);
   puppet.tell({ token: 1 });
   await assert.rejects(puppet.ask({ token: 2 }, { timeoutMs: 1 }), { code: 'ERR_DWCP_TIMEOUT' });
@@ -89,7 +89,7 @@ test('an ask whose caller gave up is handled, and its reply answers no other', a
   assert.equal((await asked).message, '3');
 });
 
-test("a crashed instance's promise does nothing, however it settles", async (context) => {
+test('a promise of a crashed actor instance has no effect, whether it resolves or rejects', async (context) => {
   const { puppet, calls, call, rest, exceptions } = startPuppet(context);
   for (const index of [0, 1]) {
     const asks = [puppet.ask({}), puppet.ask({})].map((ask) => assert.rejects(ask, CRASHED));
@@ -110,7 +110,7 @@ test("a crashed instance's promise does nothing, however it settles", async (con
   assert.equal((await call(3)).state, 'fresh');
 });
 
-test('a stop aborts the signal, and a later rejection is no crash', async (context) => {
+test("stopping aborts an actor's signal, and a later rejection of its handler is not reported as a crash", async (context) => {
   const { puppet, call, actors, exceptions } = startPuppet(context);
   puppet.tell({});
   const { signal, reject } = await call(0);
@@ -121,7 +121,7 @@ test('a stop aborts the signal, and a later rejection is no crash', async (conte
   assert.deepEqual(exceptions, []);
 });
 
-test('the exception of an abort listener is reported, and the others run', async (context) => {
+test("an exception in an actor's abort listener is reported, and the other listeners still run", async (context) => {
   const { puppet, call, exceptions } = startPuppet(context);
   puppet.tell({});
   const { signal, reject } = await call(0);
@@ -141,7 +141,7 @@ test('the exception of an abort listener is reported, and the others run', async
   );
 });
 
-test('an asynchronous actor that tells itself without end lets timers run', async (context) => {
+test('an async actor that keeps sending to itself does not starve timers', async (context) => {
   const spinner = defineActor({
     ...TYPES,
     name: 'spinner',

@@ -28,7 +28,7 @@ const Wire = protobuf
   )
   .root.lookupType('N');
 
-test('under faults, messages arrive in order and at most once, and replies find their asks', async () => {
+test('under faults, actor messages arrive in order and at most once, and each reply matches its request', async () => {
   let replies = 0;
   const property = fc.asyncProperty(fc.nat(), PLANS, async (seed, plan) => {
     // It outlives restarts, so that a message which is delivered again afterwards shows.

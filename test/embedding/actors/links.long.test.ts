@@ -60,7 +60,7 @@ class Sinks {
   }
 }
 
-test('a flood on slow links costs the cluster neither its leader nor its commits', () => {
+test('a flood of actor messages on slow links neither changes the leader nor stalls commits', () => {
   const hosts = ['a', 'b', 'c'];
   const bytesPerSec = 250_000;
   const sinks = new Sinks(hosts);
@@ -96,7 +96,7 @@ test('a flood on slow links costs the cluster neither its leader nor its commits
   }
 });
 
-test('a message that is sent as the node starts waits for the first link', () => {
+test('a message sent while the node is starting is delivered once the link is up', () => {
   const sinks = new Sinks(['a', 'b']);
   sinks.group.world.network.cut([0], false, 1);
   assert.equal(sinks.group.node('a').view.links.size, 0);
@@ -106,7 +106,7 @@ test('a message that is sent as the node starts waits for the first link', () =>
   sinks.group.until(() => sinks.received.get('b') === 1, 'the message arrives');
 });
 
-test('a message to a host that stays away ends as a fault after ten seconds', () => {
+test('a message to a host that stays unreachable is reported as a fault after ten seconds', () => {
   const sinks = new Sinks(['a', 'b']);
   const codes: string[] = [];
   sinks.group.node('a').view.events$.subscribe((event) => {
@@ -120,7 +120,7 @@ test('a message to a host that stays away ends as a fault after ten seconds', ()
   assert.deepEqual(codes, ['ERR_DWCP_PEER_UNREACHABLE']);
 });
 
-test('in a large cluster a message opens the link that it needs, whichever host dials', () => {
+test('in a large cluster, a message opens a link on demand, whichever host initiates the connection', () => {
   const hosts = [...'abcdefghijkl'];
   const others = hosts.slice(1);
   const sinks = new Sinks(hosts, others, { meshHostsMax: 3, streams: 1 });
@@ -143,7 +143,7 @@ test('in a large cluster a message opens the link that it needs, whichever host 
 });
 
 /** "c" has joined through "a". It has "b" neither in its options nor, at first, in its log. */
-test('a message waits until its host has read the log, which tells members from strangers', () => {
+test('a message to an unknown host waits until the log is read, and then is delivered or fails as unknown peer', () => {
   const sinks = new Sinks(['a', 'b', 'c'], ['c']);
   const { group } = sinks;
   const faults: string[] = [];

@@ -40,7 +40,7 @@ test('actors of different types share a node, and their handles are typed', asyn
   assert.equal(await (actor(withoutReply).ask({}) satisfies Promise<void>), undefined);
 });
 
-test('wrong input from plain JavaScript is refused with its cause', async (context) => {
+test('invalid actor definitions and call arguments are refused with a usage error that names the cause', async (context) => {
   const { actor } = startHost(context, [probe]);
   const wrong: readonly [() => unknown, RegExp][] = [
     [() => defineActor(undefined as never), /an actor is missing/],
@@ -63,7 +63,7 @@ test('wrong input from plain JavaScript is refused with its cause', async (conte
     await assert.rejects(async () => call(), { ...USAGE, message });
 });
 
-test('the event loop turns between the messages of slow actors', async (context) => {
+test('the event loop runs between the messages of slow actors', async (context) => {
   let turns = 0;
   const seenTurns: number[] = [];
   const slow = ['one', 'two'].map((name) =>
@@ -91,7 +91,7 @@ test('the event loop turns between the messages of slow actors', async (context)
   assert.equal(new Set(seenTurns).size, 20);
 });
 
-test('a caller that retries a refused ask at once does not stop the event loop', async (context) => {
+test('retrying a refused ask immediately does not starve the event loop', async (context) => {
   const { actor } = startHost(context, []);
   let hasTurned = false;
   setImmediate(() => {
@@ -101,7 +101,7 @@ test('a caller that retries a refused ask at once does not stop the event loop',
   assert.ok(hasTurned);
 });
 
-test('open asks and timers are bounded', async (context) => {
+test('the numbers of pending asks and of timers are limited', async (context) => {
   const { actor, exceptions } = startHost(context, [probe]);
   const abort = new AbortController();
   const first = actor(probe, 'b').ask({ verb: 'hold' }, { signal: abort.signal });

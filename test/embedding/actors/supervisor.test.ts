@@ -11,7 +11,7 @@ const byte = {
   decode: (bytes: Uint8Array) => bytes[0],
 };
 
-test('timers that are replaced while due do not pile up behind a promise', async () => {
+test('due timers that are replaced while an async handler runs do not accumulate in the mailbox', async () => {
   let fireLatest = (): void => {};
   const scheduler: Partial<Scheduler> = {
     isStopped: false,

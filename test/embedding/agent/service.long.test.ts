@@ -48,7 +48,7 @@ async function underSystemd(host: Host, program: string, config: string) {
 }
 
 for (const [name, program] of Object.entries({ 'a program': PROGRAM, 'dwcp agent': COMMAND })) {
-  test(`${name} reports that it is ready, reloads on SIGHUP and exits on SIGTERM`, async (t) => {
+  test(`${name} notifies systemd when ready, reloads certificates on SIGHUP and exits on SIGTERM`, async (t) => {
     const host = await setUpHost(t);
     const { systemd, service } = await underSystemd(host, program, host.config);
     await systemd.prints(/^READY=1\nSTATUS=a is ready/m);

@@ -50,7 +50,7 @@ const admitsVms = (node: DwcpNode): boolean => (startupGates.get(node) ?? assert
 const get = ({ metricsPort }: Host, path: string) =>
   fetch(`http://127.0.0.1:${metricsPort}${path}`, { headers: { connection: 'close' } });
 
-test('an agent serves actors, commands, metrics and the web UI, and leaves the process alone', async (t) => {
+test('startAgent serves actors, admin commands, metrics and the web UI, and installs no signal handlers', async (t) => {
   const host = await setUpHost(t);
   const own = { DWCP_CONFIG: host.config, NOTIFY_SOCKET: `${host.directory}/none` };
   Object.assign(process.env, own);
@@ -72,7 +72,7 @@ test('an agent serves actors, commands, metrics and the web UI, and leaves the p
   await assert.rejects(agent.node.ready(), { code: 'ERR_DWCP_CLOSED' });
 });
 
-test('invalid options are refused with their cause, and a failed start holds nothing', async (t) => {
+test('invalid startAgent options are refused with their cause, and a failed start releases its resources', async (t) => {
   const host = await setUpHost(t);
   const refusals: readonly [options: object, cause: RegExp][] = [
     [{ configFile: 'agent.yaml' }, /no option "configFile"/],
@@ -92,7 +92,7 @@ test('invalid options are refused with their cause, and a failed start holds not
   assert.equal(await host.askName(), 'a');
 });
 
-test('a new node gets the actors and onStart before any VM, once the old code has ended', async (t) => {
+test('a restarted node gets its actors and onStart before it admits VMs, after the previous onStart has ended', async (t) => {
   const host = await setUpHost(t);
   const steps: string[] = [];
   const agent = await start(host, {
@@ -124,7 +124,7 @@ test('a new node gets the actors and onStart before any VM, once the old code ha
   assert.deepEqual(steps, [...run, ...run]);
 });
 
-test('without onStart, an agent restarts only if no registration would be lost', async (t) => {
+test('without onStart, an agent restarts its node only if no handler registration would be lost', async (t) => {
   const host = await setUpHost(t);
   const agent = await start(host);
   const first = agent.node;
@@ -141,7 +141,7 @@ test('without onStart, an agent restarts only if no registration would be lost',
   assert.match(reason, /would lack its call of accept/);
 });
 
-test('beside onStart, a registration on agent.node is not lost silently either', async (t) => {
+test('even with onStart, an agent halts instead of restarting if a registration on agent.node would be lost', async (t) => {
   const agent = await start(await setUpHost(t), {
     onStart: (_, { signal }) => signal.addEventListener('abort', () => assert.fail('planted')),
   });
@@ -150,7 +150,7 @@ test('beside onStart, a registration on agent.node is not lost silently either',
   assert.match((await agent.halted).message, /would lack its call of eachVm/);
 });
 
-test('the whole agent stops with its node, and after a failure of onStart', async (t) => {
+test('the whole agent stops when its node halts or stops, or when onStart throws', async (t) => {
   const host = await setUpHost(t);
   const error = new DwcpError('ERR_DWCP_STORAGE', 'the disk failed');
   const halting = await start(host);
@@ -166,7 +166,7 @@ test('the whole agent stops with its node, and after a failure of onStart', asyn
   await until(isClosed, 'the ports are closed');
 });
 
-test('a stop during a restart leaves nothing running', async (t) => {
+test('stopping an agent during a restart leaves nothing running', async (t) => {
   const host = await setUpHost(t);
   let starts = 0;
   let stopped: Promise<void> | null = null;

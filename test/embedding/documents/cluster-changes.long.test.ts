@@ -53,7 +53,7 @@ async function fill(write: (at: number) => Promise<unknown>): Promise<number> {
   }
 }
 
-test('a call waits for a voter that has yet to start, and its time-out names that voter', async (context) => {
+test('a documents call waits for a voter that has never started, and its timeout error names that voter', async (context) => {
   const fleet = newFleet(context, 'abc', 'abc');
   const documents = notes(await fleet.start('a'));
   const written = documents.put('x', 1, PATIENT);
@@ -66,7 +66,7 @@ test('a call waits for a voter that has yet to start, and its time-out names tha
   ]);
 });
 
-test('with both quotas full, a new host gets the snapshot, becomes a voter and takes a backup', async (context) => {
+test('with the VM and document quotas full, a new host receives the snapshot, becomes a voter and takes a backup', async (context) => {
   const fleet = newFleet(context, 'abcd', 'abc');
   await startAll(fleet, 'abc');
   const first = fleet.node('a');
@@ -98,7 +98,7 @@ test('with both quotas full, a new host gets the snapshot, becomes a voter and t
   assert.deepEqual(await notes(late).list(PATIENT), all);
 });
 
-test('a flood of writes leaves room for the commands of dwcp', async (context) => {
+test("a flood of document writes does not block dwcp's own log commands", async (context) => {
   const fleet = newFleet(context, 'abc', 'abc');
   await startAll(fleet, 'abc');
   const node = fleet.node('a');
@@ -112,7 +112,7 @@ test('a flood of writes leaves room for the commands of dwcp', async (context) =
   await Promise.all(flood);
 });
 
-test('under PBFT a write needs f + 1 voters, and across changes of engine it runs once', async (context) => {
+test('under PBFT a write needs f + 1 voters, and each write is applied once across Raft/PBFT switches', async (context) => {
   const fleet = newFleet(context, 'abcd', 'abcd');
   await startAll(fleet, 'abcd');
   await untilLinked(fleet);
@@ -155,7 +155,7 @@ test('under PBFT a write needs f + 1 voters, and across changes of engine it run
   assert.equal(seen.at(-1), Math.max(...acknowledged));
 });
 
-test('after a forced recovery documents have their values, and revisions that nobody has seen', async (context) => {
+test('after a forced recovery, documents keep their values and get revisions that were never used before', async (context) => {
   const fleet = newFleet(context, 'abc', 'abc');
   await startAll(fleet, 'abc');
   const known = await notes(fleet.node('a')).put('x', 'known', PATIENT);

@@ -8,7 +8,7 @@ test('calls on documents are linearizable under faults', async () => {
   assert.ok(answered > 100);
 });
 
-test('a write that is applied while its host is cut off is not repeated in the next era', async () => {
+test('a write committed while its host is partitioned is not applied again after the consensus engine changes', async () => {
   // The cut comes when the write has left host-3, and before the news of its commit can be back.
   const network = { ...calmPlan.network, latencyMinUs: 10_000, latencyMaxUs: 10_000 };
   const cut = { kind: 'partition', side: [3], oneWay: false, atUs: 3_025_000, forUs: 6e6 } as const;

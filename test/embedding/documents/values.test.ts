@@ -7,7 +7,7 @@ import { DwcpError } from '../../../src/util/errors.ts';
 
 const same = (value: unknown): unknown => value;
 
-test('a value that JSON would change is refused, and the error says where', () => {
+test('a value that would not survive a JSON round trip is refused, with the path of the offending part', () => {
   const circular: unknown[] = [];
   circular.push({ back: circular });
   const deep = JSON.parse(`${'['.repeat(101)}${']'.repeat(101)}`);
@@ -30,24 +30,24 @@ test('a value that JSON would change is refused, and the error says where', () =
   }
 });
 
-test('an object of another realm, or without a prototype, is plain', () => {
+test('an object from another realm or without a prototype is accepted as a plain object', () => {
   const value = [runInNewContext('({ a: [1] })'), Object.create(null)];
   assert.equal(encodeValue('write', value, same), '[{"a":[1]},{}]');
 });
 
-test('a value that repeats its parts a billion times is refused without being expanded', () => {
+test('a value whose shared references expand to a billion elements is refused without being expanded', () => {
   let value: unknown = 0;
   for (let level = 0; level < 30; level += 1) value = [value, value];
   assert.throws(() => encodeValue('write', value, same), { code: 'ERR_DWCP_LIMIT' });
 });
 
-test('a parse that returns nothing or a promise is refused', () => {
+test('a parse function that returns undefined or a promise is refused', () => {
   assert.throws(() => encodeValue<unknown>('write', 1, () => {}), /must return the value/);
   const later = () => Promise.reject(new Error('late'));
   assert.throws(() => decodeValue('it', '1', later), /must not be asynchronous/);
 });
 
-test('any value comes back equal or is refused with a code', () => {
+test('any value either round-trips unchanged or is refused with a DwcpError', () => {
   const anything = fc.anything({
     withBigInt: true,
     withBoxedValues: true,

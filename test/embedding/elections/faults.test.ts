@@ -54,7 +54,7 @@ function isSorted(tokens: readonly number[]): boolean {
   return tokens.every((token, at) => token >= (tokens[at - 1] ?? 0));
 }
 
-test("a deposed holder's late write is refused, even if its clock is far too slow", async () => {
+test("a former lease holder's late write is refused, even if its clock runs far too slow", async () => {
   const { terms, ticks, written, refused } = await runHolders([
     { kind: 'clock', host: 0, driftPpm: -800_000, jumpUs: -3600 * SECOND_US, ...during(1, 12) },
     { kind: 'partition', side: [0], oneWay: false, ...during(2, 6) },
@@ -67,19 +67,19 @@ test("a deposed holder's late write is refused, even if its clock is far too slo
 });
 
 for (const kind of ['pause', 'suspend'] as const) {
-  test(`after a ${kind}, the term ends before the holder's timers run`, async () => {
+  test(`after a ${kind} of its host, a lease holder's term ends before its timers run`, async () => {
     const { terms, ticks } = await runHolders([{ kind, host: 0, ...during(2, 6) }]);
     assert.deepEqual([terms[0]?.host, new Set(ticks).size], ['host-0', 2]);
     assert.ok(isSorted(ticks));
   });
 }
 
-test('a holder that restarts within its time to live does not get its term back', async () => {
+test('a lease holder that restarts within the TTL does not resume its old term', async () => {
   const { terms, ticks } = await runHolders([{ kind: 'crash', host: 0, ...during(1, 0.1) }]);
   assert.deepEqual([terms.length, new Set(ticks).size, isSorted(ticks)], [2, 2, true]);
 });
 
-test('a switch to PBFT ends the term and says why, and a return to Raft begins another', async () => {
+test('a switch to PBFT ends the lease term with a fault, and a switch back to Raft starts a new term', async () => {
   const terms: Term[] = [];
   const faults: string[] = [];
   const { violation } = await simulateCluster({

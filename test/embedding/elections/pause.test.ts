@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { termOf } from '../../../src/actors/embedder/elections/term.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 
-test('after a pause, the clock tells its watcher before a timer that is overdue', async () => {
+test("after a process pause, the clock's onResume callback runs before an overdue timer", async () => {
   const order: string[] = [];
   let wasPaused = false;
   const watch = systemClock().onResume?.(() => wasPaused && order.push('watcher'));
@@ -19,7 +19,7 @@ test('after a pause, the clock tells its watcher before a timer that is overdue'
   assert.deepEqual(order.slice(0, 2), ['watcher', 'timer']);
 });
 
-test("whoever asks a term's signal gets an answer that is current", () => {
+test('reading the signal of an expired lease term shows it as aborted at once', () => {
   const overdue = (): AbortSignal => {
     const controller = new AbortController();
     const lease = { name: 'job', token: 1, cluster: '' };

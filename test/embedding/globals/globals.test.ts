@@ -28,7 +28,7 @@ before(async () => {
 
 after(() => rmSync(directory, { recursive: true, force: true }));
 
-test("importing dwcp changes nothing global but zod's own defaults", () => {
+test("importing dwcp changes no global state except zod's own defaults", () => {
   // Every copy of zod keeps its settings in these two globals, and fills in those that are unset.
   assert.deepEqual(changes['dependencies'], [
     'globalThis.__zod_globalConfig',
@@ -42,11 +42,11 @@ test("importing dwcp changes nothing global but zod's own defaults", () => {
   assert.deepEqual(changes['dwcp/crdt'], []);
 });
 
-test('a node that starts and stops changes nothing global', () => {
+test('starting and stopping a node changes no global state', () => {
   assert.deepEqual(changes['a node'], []);
 });
 
-test('importing dwcp loads nothing that only the whole agent needs', () => {
+test('importing dwcp does not load gRPC, prom-client or yaml, which only the full agent needs', () => {
   const entry = fileURLToPath(new URL('../../../src/index.js', import.meta.url));
   const code = `import(process.argv[1]).then(() => console.log(Object.keys(require.cache).join()))`;
   const loaded = execFileSync(process.execPath, ['--eval', code, entry], { encoding: 'utf8' });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import protobuf from 'protobufjs';
 
-test("dwcp and the host program each keep their own decoding, whatever the other's settings", async () => {
+test('the protobufjs settings of dwcp and of the embedding program do not affect each other', async () => {
   const schema = 'syntax = "proto3"; message Mine { uint64 id = 1; }';
   const id = '18446744073709551557';
   const mine = protobuf.Writer.create().uint32(8).uint64(id).finish();
@@ -33,7 +33,7 @@ test("dwcp and the host program each keep their own decoding, whatever the other
   }
 });
 
-test('of two fields of a oneof, only the last is kept', async () => {
+test('decoding keeps only the last of two fields of a oneof', async () => {
   const { dwcp } = await import('#wire');
   const bytes = dwcp.RaftMessage.encode({ term: 3, voteReply: true, heartbeatReply: 7 }).finish();
   assert.deepEqual({ ...dwcp.RaftMessage.decode(bytes) }, { term: 3, heartbeatReply: 7 });

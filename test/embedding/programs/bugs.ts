@@ -22,73 +22,73 @@ const FREE_UNUSED = `
 
 export const BUGS: readonly Bug[] = [
   {
-    name: 'routes of VMs that left while no agent ran are kept',
+    name: 'simulation finds an agent that keeps the routes of VMs that left while it was down',
     file: AGENT,
     edits: [['!mayBeHere(node, vm)', 'false']],
     symptom: /routes VMs that it does not have/,
   },
   {
-    name: 'a stopping agent cuts off its running VMs',
+    name: 'simulation finds an agent that removes the routes of running VMs when it stops',
     file: AGENT,
     edits: [["signal.reason.code !== 'ERR_DWCP_CLOSED'", 'true']],
     symptom: /has no route/,
   },
   {
-    name: 'addresses are freed by an outdated view of the VMs',
+    name: 'simulation finds an agent that frees addresses based on an outdated VM list',
     file: AGENT,
     edits: [['const follow =', `${FREE_UNUSED}\nconst follow =`]],
     symptom: /two VMs have one address|changed its address/,
   },
   {
-    name: 'a repeated request allocates again',
+    name: 'simulation finds an allocator that allocates again for a repeated request',
     file: ALLOCATOR,
     edits: [['if (own)', 'if (false)']],
     symptom: /two addresses|changed its address/,
   },
   {
-    name: 'the controller writes without its lease',
+    name: 'simulation finds a controller that writes without checking its lease',
     file: ALLOCATOR,
     edits: [['{ ifHeld: lease }', '{}']],
     symptom: /two VMs have one address|changed its address/,
   },
   {
-    name: 'the controller ignores the end of its term',
+    name: 'simulation finds a controller that ignores the end of its lease term',
     file: ALLOCATOR,
     edits: [['clearInterval(announcing)', 'node.guests()']],
     symptom: /two controllers/,
   },
   {
-    name: 'a retry counts twice',
+    name: 'simulation finds a usage counter that counts a retry twice',
     file: USAGE,
     edits: [['now?.value.lastCharge === lastCharge', 'false']],
     symptom: /counted twice/,
   },
   {
-    name: 'a time-out ends the agent',
+    name: 'simulation finds an agent that exits on a timeout',
     file: USAGE,
     edits: [['error.isRetryable', "error.isRetryable && error.code !== 'ERR_DWCP_TIMEOUT'"]],
     symptom: /agent: .*timed out/,
   },
   {
-    name: 'an image is written in place',
+    name: 'simulation finds an image distributor that writes an image in place',
     file: IMAGES,
     edits: [[/const draft = .*/, 'const draft = target;']],
     symptom: /is damaged/,
   },
   {
-    name: 'all images share one temporary name',
+    name: 'simulation finds an image distributor that uses one temporary name for all images',
     file: IMAGES,
     edits: [['randomUUID()}', "'draft'}"]],
     symptom: /is damaged|ENOENT/,
   },
   {
-    name: 'an image is renamed without fsync',
+    name: 'simulation finds an image distributor that renames an image without fsync',
     file: IMAGES,
     edits: [['await file.sync();', '']],
     symptom: /is damaged/,
   },
   {
-    name: 'an image is sent only once',
+    name: 'simulation finds an image distributor that never resends an image',
     file: IMAGES,
     edits: [
       [
@@ -100,7 +100,7 @@ export const BUGS: readonly Bug[] = [
     symptom: /ENOENT/,
   },
   {
-    name: 'one loop serves all peers, so a dead host holds up the others',
+    name: 'simulation finds an image distributor in which a dead host blocks the other peers',
     file: IMAGES,
     edits: [[/await Promise.all\(peers.*/, 'await repeat(() => Promise.all(peers.map(supply)));']],
     symptom: /without host-\d.*ENOENT/,

@@ -9,7 +9,7 @@ import { scenario as usage } from './usage.ts';
 const SEEDS = [1, 4];
 
 function passes<Fakes>(name: string, scenario: ClusterScenario<Fakes>): void {
-  test(`${name} passes, and a seed repeats`, async () => {
+  test(`${name} passes simulation under default faults, and the same seed gives the same trace`, async () => {
     const hashes = [];
     for (const seed of [...SEEDS, 1]) {
       const { violation, warnings, traceHash } = await simulateCluster({ ...scenario, seed });

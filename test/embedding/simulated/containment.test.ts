@@ -129,7 +129,7 @@ const CALLS: readonly (readonly [refused: string, call: () => unknown])[] = [
 ];
 
 for (const [index, [refused, call]] of CALLS.entries()) {
-  test(`${refused} is refused, and fails the run (${index})`, async () => {
+  test(`calling ${refused} in a simulation throws and fails the run (${index})`, async () => {
     let thrown: unknown;
     const violation = await violationOf(async () => {
       try {
@@ -145,11 +145,11 @@ for (const [index, [refused, call]] of CALLS.entries()) {
   });
 }
 
-test('a fetch that was saved early opens no connection', async () => {
+test('a fetch function saved before the simulator was loaded is blocked in a simulation', async () => {
   assert.equal((await violationOf(() => early.fetch(url)))?.checker, 'tripwire');
 });
 
-test("neither a spy nor a module that is being loaded passes for Node's loader", async (t) => {
+test("neither a mock nor a module being loaded can read real files as Node's module loader does", async (t) => {
   const module = join(directory, 'reading.cjs');
   fs.writeFileSync(module, 'globalThis.readEarly(__filename)');
   Reflect.set(globalThis, 'readEarly', early.fs.readFileSync);
@@ -169,7 +169,7 @@ const WAITS: Readonly<Record<string, () => Promise<unknown>>> = {
 let outside: Promise<unknown>;
 
 for (const [what, wait] of Object.entries(WAITS)) {
-  test(`an agent that ${what} wakes after its run cannot run a command`, async () => {
+  test(`an agent woken by ${what} after its simulation has ended cannot run a command`, async () => {
     let wake = ignore;
     outside = new Promise<void>((resolve) => {
       wake = resolve;
@@ -189,7 +189,7 @@ for (const [what, wait] of Object.entries(WAITS)) {
   });
 }
 
-test('none of that had an effect, and everything still works outside a run', async () => {
+test('the blocked calls of the earlier tests had no real effect, and real I/O still works outside a simulation', async () => {
   // Each answer comes after whatever was sent on its channel before.
   await get();
   await promisify(session.ping.bind(session))();
@@ -206,7 +206,7 @@ test('none of that had an effect, and everything still works outside a run', asy
   assert.ok(socket.constructor === net.Socket && socket instanceof net.Socket);
 });
 
-test('harmless reads and `require` stay real', async () => {
+test('harmless system queries and require use the real system in a simulation', async () => {
   const read = (): unknown[] => [
     ...[os.cpus().length, os.tmpdir(), os.userInfo(), `${os.platform}`, net.isIP(host)],
     ...[process.cwd(), process.umask(), process.getuid?.(), process.memoryUsage.rss() > 0],
@@ -221,7 +221,7 @@ test('harmless reads and `require` stay real', async () => {
   });
 });
 
-test("a test runner may read source maps for an error's stack", async (t) => {
+test('Error.prepareStackTrace may read real files in a simulation, as source map support does', async (t) => {
   const { prepareStackTrace } = Error;
   t.after(() => Object.assign(Error, { prepareStackTrace }));
   await runToEnd(() => {
@@ -234,7 +234,7 @@ test("a test runner may read source maps for an error's stack", async (t) => {
 
 // Node 20 has no SQLite, so there this file has one test fewer.
 if (process.versions['sqlite'] !== undefined) {
-  test('an SQLite database works in memory, but not on disk', async () => {
+  test('in a simulation, an in-memory SQLite database works and one on disk is blocked', async () => {
     const { DatabaseSync } = require('node:sqlite');
     const onDisk = new DatabaseSync(join(directory, 'database'));
     const create = onDisk.prepare('CREATE TABLE t (a)');

@@ -13,9 +13,9 @@ async function hashOf(seed: number): Promise<string> {
   return traceHash;
 }
 
-describe('runs that overlap', { concurrency: true }, () => {
+describe('concurrent simulation runs', { concurrency: true }, () => {
   for (const seed of [1, 4]) {
-    it(`repeat seed ${seed} exactly`, async () => {
+    it(`produce the same trace for seed ${seed}, and a different trace for another seed`, async () => {
       const [first, other, second] = await Promise.all([seed, seed + 1, seed].map(hashOf));
       assert.equal(first, second);
       assert.notEqual(first, other);

@@ -49,7 +49,7 @@ runOnSimulatedNodes([
     }),
   ),
   {
-    name: 'a stop during the prepare of a start says where the VM is starting',
+    name: 'stopping a VM that is still being prepared fails, and names the host where it is starting',
     run: async (cluster) => {
       const [, b] = followAll(cluster);
       b.decide = () => sleep(2_000);
@@ -65,7 +65,7 @@ runOnSimulatedNodes([
     },
   },
   {
-    name: 'a host that has not caught up prepares nothing for the name of a VM on another host',
+    name: 'a host whose log is behind does not call prepare for a VM that another host owns',
     actors: () => [
       {
         ...probe,

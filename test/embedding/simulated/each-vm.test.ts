@@ -31,7 +31,7 @@ async function startVm(cluster: TestCluster): Promise<DwcpNode> {
 /** These wait for too long to run on real nodes, or need an exact moment. */
 const cases: readonly EmbedderCase[] = [
   {
-    name: 'a prepare that takes too long refuses the VM, and others wait for one that may',
+    name: 'a prepare handler that times out refuses the VM, and a longer prepareTimeoutMs is honoured',
     run: async (cluster) => {
       const node = await startVm(cluster);
       const hanging = new Follower(cluster.node('host-1'));
@@ -46,7 +46,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a cancelled migration undoes the preparation at once, and ends no stay',
+    name: 'cancelling a migration aborts prepare on the destination at once, and does not abort run on the source',
     run: async (cluster) => {
       const node = await startVm(cluster);
       const [a, b] = followAll(cluster);
@@ -70,7 +70,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a destination that restarts during the copy prepares again, and may refuse',
+    name: 'a destination that restarts during a migration calls prepare again, and may refuse the VM',
     actors: (host) => [
       {
         ...probe,
@@ -93,7 +93,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'one refusal undoes the work of all registrations, and an ended one is not asked',
+    name: 'a refusal by one eachVm registration undoes the others, and an ended registration is not called',
     run: async (cluster) => {
       const node = cluster.node('host-0');
       const [one, other] = [new Follower(node), new Follower(node)];
@@ -117,7 +117,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a VM waits for a starter that has not handed the node over',
+    name: 'an incoming VM waits until the startup code of the destination has registered its handlers',
     run: async (cluster) => {
       const node = await startVm(cluster);
       const admitVms = startupGates.get(cluster.node('host-1'))?.hold();
@@ -131,7 +131,7 @@ const cases: readonly EmbedderCase[] = [
   },
   ...[false, true].map(
     (passesSignal): EmbedderCase => ({
-      name: `a restarting actor is asked once for a VM, ${passesSignal ? 'with' : 'without'} its signal`,
+      name: `after repeated actor restarts, prepare is called once per VM, ${passesSignal ? 'with' : 'without'} the signal option`,
       actors: () => [
         {
           ...probe,
@@ -156,7 +156,7 @@ const cases: readonly EmbedderCase[] = [
     }),
   ),
   {
-    name: 'a claim resumes a frozen copy only once the program has prepared for it again',
+    name: 'a claim resumes a frozen VM only after prepare has succeeded again',
     run: async (cluster) => {
       const node = await startVm(cluster);
       const { leader } = node.group();
@@ -180,7 +180,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'adopting the name of a VM on another host prepares nothing',
+    name: 'adopting a VM that another host owns does not call prepare',
     run: async (cluster) => {
       await startVm(cluster);
       const follower = new Follower(cluster.node('host-1'));
@@ -189,7 +189,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'an exception of run or of a listener is a fault, and invalid arguments are refused',
+    name: 'an exception in run or in an abort listener is reported as a fault, and invalid arguments are refused',
     run: async (cluster) => {
       const node = await startVm(cluster);
       const faults = faultsOf(node);
@@ -218,7 +218,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a message waits for an unreachable owner, and follows the VM',
+    name: 'a message to the unreachable owner of a VM waits, and goes to the new owner after a migration',
     actors: () => [probe],
     run: async (cluster) => {
       const node = await startVm(cluster);
@@ -259,7 +259,7 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
-    name: 'a tell that a former owner refuses after its deadline is a fault at the sender',
+    name: 'a tell that a former owner rejects after its deadline is reported as a fault on the sender',
     actors: () => [
       {
         ...probe,
@@ -284,7 +284,7 @@ const cases: readonly EmbedderCase[] = [
 
 runOnSimulatedNodes([...eachVmCases, ...cases]);
 
-test('a failover passes over a host whose program refuses, which fails no simulation', async () => {
+test('failover skips a host whose prepare handler refuses the VM, and the refusal does not fail the simulation', async () => {
   const asked: string[] = [];
   const runs: string[] = [];
   const violation = await violationOf(

@@ -6,7 +6,7 @@ import { defineActor } from '../../../src/index.ts';
 import { until } from '../../util/until.ts';
 import { boom, runToEnd, violationOf } from './agents.ts';
 
-test("a restarted actor's candidacy replaces that of its crashed instance", async () => {
+test("a restarted actor's call of elect replaces that of its crashed instance", async () => {
   const terms: AbortSignal[] = [];
   const controller = defineActor({
     name: 'controller',
@@ -28,7 +28,7 @@ test("a restarted actor's candidacy replaces that of its crashed instance", asyn
   );
 });
 
-test("an exception in a term's abort listener is a fault, and does not end the process", async () => {
+test("an exception in a lease term's abort listener is reported as a fault, and does not end the process", async () => {
   const violation = await violationOf((node) =>
     node.elect('job', { signal: AbortSignal.timeout(500) }, ({ signal }) =>
       signal.addEventListener('abort', boom),

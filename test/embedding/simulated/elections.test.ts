@@ -5,7 +5,7 @@ import { candidacyCases, electionCases } from '../../conformance/embedder/electi
 import { runOnSimulatedNodes } from './run-cases.ts';
 
 const lagging: EmbedderCase = {
-  name: 'a guarded write keeps its place on a host that has not heard of any lease',
+  name: 'a write with ifHeld stays in order on a host that has not yet received any lease',
   async run(cluster) {
     const notes = cluster.node('host-2').documents('notes', { parse: String });
     await notes.put('x', 'before');

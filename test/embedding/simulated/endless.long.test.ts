@@ -13,13 +13,13 @@ function ticks(): void {
 }
 
 for (const agent of [promiseJobs, ticks]) {
-  test(`an endless chain of ${agent.name} fails its run, and the next run works`, async () => {
+  test(`an endless chain of ${agent.name} fails the simulation run, and the next run works`, async () => {
     assert.equal((await violationOf(agent))?.checker, 'endless-loop');
     await runToEnd((_, { sleep }) => sleep(1));
   });
 }
 
-test('a loop that nothing can stall ends the process with the reason', () => {
+test('an endless await loop that the simulator cannot interrupt exits the process with an explanation', () => {
   const script = `const { simulateCluster } = await import(process.argv[1]);
     await simulateCluster({ hosts: 1, seed: 1, agent: async () => { for (;;) await null; } });`;
   const sim = new URL('../../../sim/index.js', import.meta.url).href;

@@ -28,7 +28,7 @@ test('a correct agent passes under every kind of fault', async () => {
   }
 });
 
-test('fast-check finds a planted bug, and shrinks its plan', async () => {
+test('fast-check finds a deliberate bug and shrinks the fault plan', async () => {
   const plans = arbitraries.faultPlan(SHAPE);
   const property = fc.asyncProperty(
     plans,
@@ -50,7 +50,7 @@ const FAILING = {
   ),
 };
 
-test('shrinkCluster keeps only the fault that matters', async () => {
+test('shrinkCluster keeps only the fault that causes the failure', async () => {
   const shrunk = await shrinkCluster(FAILING, { maxMs: 600_000, maxRuns: 20 });
   assert.deepEqual(
     shrunk?.configuration.plan.faults.map(({ kind }) => kind),
@@ -59,7 +59,7 @@ test('shrinkCluster keeps only the fault that matters', async () => {
   assert.equal(await shrinkCluster({ ...FAILING, ...balancing }), null);
 });
 
-test('another process replays, shrinks and draws a failing run', async (context) => {
+test('dwcp sim replays, shrinks and visualizes a failing run in another process', async (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-replay-'));
   context.after(() => rmSync(directory, { recursive: true }));
   const sim = (...args: string[]) =>

@@ -17,7 +17,7 @@ function ownerOf(node: DwcpNode, name: string): string | undefined {
   return node.owners().find(({ vm }) => vm === name)?.owner;
 }
 
-onCluster('describes itself and its cluster', async (node) => {
+onCluster('reports its VMs, peers and cluster members, and applies link settings', async (node) => {
   assert.deepEqual(
     node.guests().map(({ name, state }) => [name, state]),
     [['x', 'running']],
@@ -53,7 +53,7 @@ onCluster('adopts and migrates a memory guest', async (node) => {
   await assert.rejects(node.release('x'), UNSUPPORTED);
 });
 
-onCluster('holds a migration until its time-out, its signal or its cutover', async (node) => {
+onCluster('holds a migration until its timeout, its abort signal or its cutover', async (node) => {
   const held = { to: 'host-1', hold: true };
   await assert.rejects(node.migrate('x', { ...held, timeoutMs: 500 }).done, {
     code: 'ERR_DWCP_TIMEOUT',
@@ -67,7 +67,7 @@ onCluster('holds a migration until its time-out, its signal or its cutover', asy
   assert.equal((await session.done).to, 'host-1');
 });
 
-onCluster('refuses a wrong signal before it starts a migration', async (node) => {
+onCluster('refuses an invalid abort signal before it starts a migration', async (node) => {
   const signal = new AbortController() as never;
   await assert.rejects(node.ready({ signal }), { code: 'ERR_DWCP_USAGE' });
   await assert.rejects(node.migrate('x', { to: 'host-1', signal }).done, {
@@ -121,7 +121,7 @@ onCluster('stops, aborts its signal, and leaves its VM running', async (node, { 
   await assert.rejects(node.ready(), { code: 'ERR_DWCP_CLOSED' });
 });
 
-test('a simulated node publishes state, which outlasts a crash', async () => {
+test('state published by a simulated node survives a crash of a receiving host', async () => {
   const bytes = Buffer.alloc(2 ** 20 + 5, 'state');
   const name = { origin: 'host-0', name: 'image' };
   const agent: Agent = (node) =>

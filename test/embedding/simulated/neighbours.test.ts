@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { runToEnd, violationOf } from './agents.ts';
 
-test("a test's mock timers are set aside during a run, and work again after it", async ({
+test("a test's mock timers are suspended during a simulation run, and work again afterwards", async ({
   mock,
 }) => {
   mock.timers.enable();
@@ -21,7 +21,7 @@ test("a test's mock timers are set aside during a run, and work again after it",
   assert.deepEqual([fired.mock.callCount(), Date.now()], [1, 50]);
 });
 
-test("an agent's listeners on the process end with the run", async () => {
+test('process listeners added by a simulated agent are removed when the run ends', async () => {
   const events = ['SIGTERM', 'uncaughtException', 'unhandledRejection', 'exit'];
   const counts = (): number[] => events.map((event) => process.listenerCount(event));
   const before = counts();
@@ -31,7 +31,9 @@ test("an agent's listeners on the process end with the run", async () => {
   assert.deepEqual(counts(), before);
 });
 
-test('a logger may write to standard error by its descriptor, but to no file', async ({ mock }) => {
+test('a simulated agent may write to file descriptor 2, but not to other real descriptors', async ({
+  mock,
+}) => {
   const printed = mock.method(process.stderr, 'write', () => true);
   await runToEnd(async () => {
     assert.equal((await promisify(write)(2, 'é', null, 'utf8')).bytesWritten, 2);
@@ -44,7 +46,7 @@ test('a logger may write to standard error by its descriptor, but to no file', a
   assert.equal((await violationOf(() => writeSync(99, 'text')))?.checker, 'tripwire');
 });
 
-test('random UUIDs follow the seed, and differ between hosts', async () => {
+test('random UUIDs are determined by the seed, and differ between hosts', async () => {
   const draw = async (seed: number): Promise<string[]> => {
     const ids: string[] = [];
     const agent = (): unknown => ids.push(randomUUID(), crypto.randomUUID());
@@ -58,6 +60,6 @@ test('random UUIDs follow the seed, and differ between hosts', async () => {
     assert.match(id, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
 });
 
-test('without `settled`, an agent that never returns passes when the time is up', async () => {
+test('without a settled callback, a run whose agent never returns passes when the time is up', async () => {
   assert.equal(await violationOf(() => new Promise(() => {})), null);
 });

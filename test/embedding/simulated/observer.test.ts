@@ -18,7 +18,7 @@ function run<Fakes = void>(more: Partial<ClusterOptions<Fakes>>) {
   });
 }
 
-test('fakes outlive a crash, but not a run', async () => {
+test('fakes from setUp survive a host crash, and are created again for each run', async () => {
   const scenario: Partial<ClusterOptions<string[]>> = {
     plan: planOf({ kind: 'crash', host: 0, atUs: 100_000, forUs: 1_000 }),
     setUp: () => [],
@@ -35,7 +35,7 @@ test('fakes outlive a crash, but not a run', async () => {
   );
 });
 
-test('an invariant sees a state that lasts one millisecond', async () => {
+test('the invariant callback detects a violation that lasts one millisecond', async () => {
   for (const rule of [
     (isBroken: boolean) => !isBroken,
     (isBroken: boolean) => isBroken && boom(),
@@ -54,7 +54,7 @@ test('an invariant sees a state that lasts one millisecond', async () => {
   }
 });
 
-test('an async invariant outlives a crash of the node that it asks', async () => {
+test('an async invariant keeps being checked after the node that it queries crashes', async () => {
   const { violation } = await run({
     plan: planOf(
       { kind: 'disk-stall', host: 0, atUs: 0, forUs: 400_000 },
@@ -71,7 +71,7 @@ test('an async invariant outlives a crash of the node that it asks', async () =>
   assert.equal(violation?.checker, 'invariant');
 });
 
-test('the operator kills a host with its VM, and restarts hosts', async () => {
+test('the operator callback can kill a host together with its VM, and restart hosts', async () => {
   const seen: unknown[] = [];
   const { violation } = await run({
     hosts: 3,
@@ -96,20 +96,40 @@ test('the operator kills a host with its VM, and restarts hosts', async () => {
 });
 
 const FAILING: readonly [string, Partial<ClusterOptions<unknown>>, string, RegExp][] = [
-  ['the operator throws late', { operator: () => sleep(20_000).then(boom) }, 'operator', /boom/],
-  ['the operator names no host', { operator: (it) => it.kill('b') }, 'operator', /cannot be "b"/],
-  ['the operator never returns', { operator: () => new Promise(() => {}) }, 'operator', /signal/],
+  [
+    'the operator callback throws after a delay',
+    { operator: () => sleep(20_000).then(boom) },
+    'operator',
+    /boom/,
+  ],
+  [
+    'the operator callback names an unknown host',
+    { operator: (it) => it.kill('b') },
+    'operator',
+    /cannot be "b"/,
+  ],
+  [
+    'the operator callback never returns',
+    { operator: () => new Promise(() => {}) },
+    'operator',
+    /signal/,
+  ],
   ['setUp throws', { setUp: boom }, 'set-up', /boom/],
   ['setUp is async', { setUp: async () => {} }, 'set-up', /must be synchronous/],
   [
-    'a job runs after the agent returned',
+    'a timer throws after the agent has returned',
     { agent: () => setInterval(boom, 2_000) },
     'uncaught',
     /boom/,
   ],
-  ['a job runs once a minute', { agent: () => setInterval(boom, 60_000) }, 'uncaught', /boom/],
   [
-    'a job begins late',
+    'a timer that fires once a minute throws',
+    { agent: () => setInterval(boom, 60_000) },
+    'uncaught',
+    /boom/,
+  ],
+  [
+    'a timer that is set late in the run throws',
     { agent: () => sleep(3_000).then(() => setInterval(boom, 3_000)) },
     'uncaught',
     /boom/,
@@ -124,7 +144,7 @@ for (const [what, options, checker, message] of FAILING) {
   });
 }
 
-test('a timer without a reference keeps no run going', async () => {
+test("an unref'd timer does not keep a run going", async () => {
   assert.equal((await run({ agent: () => setInterval(boom, 2_000).unref() })).violation, null);
 });
 
@@ -135,7 +155,9 @@ const UNTESTED: readonly [Partial<ClusterOptions>, RegExp][] = [
   [{ invariant: () => new Promise(() => {}) }, /never got an answer/],
 ];
 
-test('a run that passes says what it did not test, once for each process', async ({ mock }) => {
+test('a passing run warns about what it did not test, and emits each warning once per process', async ({
+  mock,
+}) => {
   const warn = mock.method(process, 'emitWarning', () => {});
   assert.deepEqual((await run({})).warnings, []);
   for (const [options, warning] of [...UNTESTED, ...UNTESTED]) {

@@ -26,7 +26,7 @@ function run(fault: Fault, more: Partial<ClusterOptions>) {
   return simulateCluster({ hosts: 3, seed: 1, plan, timing: BRIEF, agent: () => {}, ...more });
 }
 
-test('default plans outlast every time-out, lose hosts and stop agents, and rot no disk', () => {
+test('default fault plans include outages longer than every timeout, host loss and agent stops, but no bit rot', () => {
   const faults = faultsOf(SHAPE);
   assert.ok(faults.some(({ long, forUs }) => long === true && forUs > 300_000_000));
   const kinds = new Set(faults.map(({ kind }) => kind));
@@ -36,7 +36,7 @@ test('default plans outlast every time-out, lose hosts and stop agents, and rot 
   );
 });
 
-test('a shape that names its kinds or its longest fault, or has clients, gets no outage', () => {
+test('a fault plan with explicit kinds, a maximum fault duration or clients has no long outage or host loss', () => {
   const shapes: Partial<PlanShape>[] = [{ kinds: ['crash'] }, { faultMaxUs: 1e6 }, { clients: 1 }];
   for (const more of shapes) {
     const faults = faultsOf({ ...SHAPE, ...more });
@@ -44,11 +44,11 @@ test('a shape that names its kinds or its longest fault, or has clients, gets no
   }
 });
 
-test('two hosts never lose one, because the other would have no quorum', () => {
+test('a fault plan for two hosts has no host loss, because the survivor would have no quorum', () => {
   assert.ok(!faultsOf({ ...SHAPE, hosts: 2 }).some(({ kind }) => kind === 'host-loss'));
 });
 
-test('only a long fault goes on after chaosUs, and its time-outs are counted', async () => {
+test('only a fault marked as long continues after chaosUs, and the timeouts that it causes are counted', async () => {
   const cut: Fault = { kind: 'partition', side: [0], oneWay: false, atUs: 0, forUs: 12_000_000 };
   const agent: Agent = async (node, { sleep }) => {
     await sleep(100);
@@ -63,7 +63,7 @@ test('only a long fault goes on after chaosUs, and its time-outs are counted', a
   assert.deepEqual([ok, errors, faults['long partition']], [true, { ERR_DWCP_TIMEOUT: 1 }, 1]);
 });
 
-test('a clean stop runs the shutdown code to its end, and then starts a new agent', async () => {
+test("a clean stop runs the agent's shutdown code to completion, and then starts a new agent", async () => {
   const steps: string[] = [];
   const agent: Agent = async (node, { signal, sleep }) => {
     if (node.id !== 'host-0') return;
@@ -76,7 +76,7 @@ test('a clean stop runs the shutdown code to its end, and then starts a new agen
   assert.deepEqual([violation, steps], [null, ['started', 'shut down', 'started']]);
 });
 
-test('a stop fails the run for broken shutdown code, but not for the errors that it causes', async () => {
+test('a clean stop fails the run if shutdown code throws, but not because of calls that the stop interrupts', async () => {
   const broken: Agent = (_, { signal }) => once(signal, 'abort').then(boom);
   assert.equal((await run(STOP, { agent: broken })).violation?.checker, 'agent');
   const careless: Agent = (node, { sleep }) => {
@@ -88,7 +88,7 @@ test('a stop fails the run for broken shutdown code, but not for the errors that
   assert.equal((await run(STOP, { agent: careless, settled: () => true })).violation, null);
 });
 
-test("a stop completes the node's observables, and excuses nothing on other hosts", async () => {
+test("a clean stop completes the node's observables, and errors on other hosts still fail the run", async () => {
   const waiting: Agent = (node) => firstValueFrom(node.events$.pipe(ignoreElements()));
   assert.equal((await run(STOP, { agent: waiting, settled: () => true })).violation, null);
   const aborting: Agent = ({ id }, { sleep }) => {
@@ -98,12 +98,12 @@ test("a stop completes the node's observables, and excuses nothing on other host
   assert.equal((await run(STOP, { agent: aborting })).violation?.checker, 'unhandled-rejection');
 });
 
-test('an agent that ignores its signal is killed, and that takes none of the time to settle', async () => {
+test('an agent that ignores its abort signal is killed, and the wait does not count against the time to settle', async () => {
   const agent: Agent = () => setInterval(() => {}, 100);
   assert.equal((await run(STOP, { agent, settled: () => true })).violation, null);
 });
 
-test('a lost host never returns if the others settle without it', async () => {
+test('a lost host is not brought back if the other hosts settle without it', async () => {
   let ids: string[] = [];
   const { violation } = await run(LOSS, {
     guests: { 'host-2': ['x'] },
@@ -115,7 +115,7 @@ test('a lost host never returns if the others settle without it', async () => {
   assert.deepEqual([violation, ids], [null, ['host-0', 'host-1']]);
 });
 
-test('a goal that needs the lost host fails only if the scenario must survive the loss', async () => {
+test('a settled condition that needs the lost host fails the run only if survivesHostLoss is set', async () => {
   const needsAll: Partial<ClusterOptions> = {
     guests: { 'host-2': ['x'] },
     settled: (nodes) => nodes[2]?.guests()[0]?.state === 'running',
@@ -126,11 +126,11 @@ test('a goal that needs the lost host fails only if the scenario must survive th
   assert.match(strict.violation?.message ?? '', /without host-2, settled\(nodes\) never became/);
 });
 
-test('a lost host excuses no goal that is never reached', async () => {
+test('a settled condition that never holds fails the run even if a host was lost', async () => {
   assert.equal((await run(LOSS, { settled: () => false })).violation?.checker, 'settled');
 });
 
-test('a node that starts while a peer is lost becomes ready, whichever of them dials', async () => {
+test('a node that starts while a peer is lost becomes ready, whichever of the two initiates connections', async () => {
   for (const host of [0, 2]) {
     const ready: string[] = [];
     const { violation } = await run(LOSS, {
@@ -147,7 +147,7 @@ test('a node that starts while a peer is lost becomes ready, whichever of them d
   }
 });
 
-test('a restarted agent sees its VMs from its first line', async () => {
+test('a restarted agent sees its VMs as soon as its code starts', async () => {
   const seen: number[] = [];
   const stops = [1, 2, 3, 4].map((step) => ({ ...STOP, atUs: step * 500_000 }));
   await run(STOP, {

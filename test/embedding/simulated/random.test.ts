@@ -22,7 +22,7 @@ async function valuesOf(draw: () => unknown, seed: number): Promise<unknown[]> {
   return values;
 }
 
-test('the first seeded value is reported once, with its caller', async () => {
+test('the first use of seeded crypto randomness emits one warning that names the caller', async () => {
   await runToEnd(() => Math.random());
   assert.equal(warnings.length, 0);
   for (const seed of [1, 2]) await valuesOf(() => randomBytes(32), seed);
@@ -30,7 +30,7 @@ test('the first seeded value is reported once, with its caller', async () => {
   assert.match(warnings[0] ?? '', /^DWCP_SEEDED_RANDOM: .*random\.test.*no real secrets/);
 });
 
-test('every form follows the seed, and differs between hosts', async () => {
+test('every node:crypto random function is determined by the seed, and differs between hosts', async () => {
   const draw = async (): Promise<unknown[]> => [
     hex(randomBytes(8)),
     hex(await promisify(randomBytes)(8)),
@@ -47,7 +47,7 @@ test('every form follows the seed, and differs between hosts', async () => {
   assert.equal(new Set([...values, ...(await valuesOf(draw, 2)).flat()]).size, 4 * 9);
 });
 
-test('ranges are kept, and a callback comes later', () =>
+test('randomInt and randomFill respect their ranges, and callbacks are asynchronous', () =>
   runToEnd(async () => {
     const drawn = new Set(Array.from({ length: 100 }, () => randomInt(-2, 1)));
     assert.deepEqual(drawn, new Set([-2, -1, 0]));
@@ -66,7 +66,7 @@ test('ranges are kept, and a callback comes later', () =>
     assert.deepEqual(isFilled(await filling), [false, true, true]);
   }));
 
-test("invalid arguments get Node's own errors", async () => {
+test('invalid arguments throw the same errors as in real Node', async () => {
   const bad = 'bad' as never;
   const errors = (): string[] =>
     [
@@ -116,7 +116,7 @@ function install(name: string): () => string {
   return nextId;
 }
 
-test("a known library's pool carries no bytes into a run or out of it", async () => {
+test('the random byte pool of a known library (nanoid) carries no bytes into or out of a run', async () => {
   const nextId = install('nanoid');
   warnings.length = 0;
   nextId();
@@ -127,7 +127,7 @@ test("a known library's pool carries no bytes into a run or out of it", async ()
   assert.deepEqual(warnings, []);
 });
 
-test('another pool is reported with its place', async () => {
+test("an unknown library's random byte pool causes a warning with its source location", async () => {
   warnings.length = 0;
   await valuesOf(install('other'), 1);
   assert.equal(warnings.length, 1);

@@ -24,7 +24,7 @@ const sleeper: ActorDefinition<void, Order, Report> = defineActor<void, Order, R
 
 runOnSimulatedNodes([
   {
-    name: 'an actor that keeps a message waiting for 30 s is reported once, and a self-ask is named',
+    name: 'an actor that keeps a message waiting for 30 s is reported once, and an ask to itself gets a hint',
     actors: () => [sleeper],
     run: async (cluster) => {
       const node = cluster.node('host-0');

@@ -47,7 +47,7 @@ function clocksMs(): number[] {
   ];
 }
 
-test('every way to wait takes exactly its time on every clock', () =>
+test('every kind of timer advances every simulated clock by exactly its delay', () =>
   runToEnd(async () => {
     for (const [name, wait] of Object.entries(WAITS)) {
       const before = clocksMs();
@@ -57,7 +57,7 @@ test('every way to wait takes exactly its time on every clock', () =>
     }
   }));
 
-test('callbacks run in the order that Node gives them, and cleared ones never', () =>
+test('callbacks run in the same order as in Node, and cleared timers never run', () =>
   runToEnd(async (_, { sleep }) => {
     const order: string[] = [];
     const note = (what: string): void => void order.push(what);
@@ -73,7 +73,7 @@ test('callbacks run in the order that Node gives them, and cleared ones never', 
     assert.deepEqual(order, ['tick', 'microtask', 'immediate', 'timeout', 'interval', 'interval']);
   }));
 
-test("until, and the embedder's own AsyncLocalStorage, work in a simulation", () =>
+test("the until helper and a program's own AsyncLocalStorage work in a simulation", () =>
   runToEnd(async () => {
     const storage = new AsyncLocalStorage<string>();
     let seen: string | undefined;
@@ -120,7 +120,7 @@ async function ticksUnder(fault: Parameters<typeof planOf>[0]): Promise<Map<stri
 
 const OUTAGE = { host: 0, atUs: 250_000, forUs: 450_000 };
 
-test('a crash ends all timers of its host, and the agent starts again', async () => {
+test('a crash cancels all timers of its host, and the agent starts again', async () => {
   const ticks = await ticksUnder({ kind: 'crash', ...OUTAGE });
   for (const who of ['agent', 'subscriber', 'actor']) {
     assert.deepEqual(ticks.get(`${who} before`), [1, 2], who);
@@ -128,7 +128,7 @@ test('a crash ends all timers of its host, and the agent starts again', async ()
   }
 });
 
-test('no code of a paused host runs', async () => {
+test('no timer fires on a paused host', async () => {
   const ticks = await ticksUnder({ kind: 'pause', ...OUTAGE });
   assert.equal(ticks.size, 3);
   for (const [who, times] of ticks) assert.deepEqual(times.slice(0, 4), [1, 2, 7, 8], who);
@@ -152,7 +152,7 @@ test("a crashed host's pending call never settles", async () => {
   assert.deepEqual(outcomes, ['asked']);
 });
 
-test('a jump of the wall clock moves Date.now, and not performance.now', () =>
+test('a wall clock jump changes Date.now, but not performance.now', () =>
   runToEnd(
     async (_, { sleep }) => {
       const [wallMs, monotonicMs] = [Date.now(), performance.now()];
@@ -162,7 +162,7 @@ test('a jump of the wall clock moves Date.now, and not performance.now', () =>
     { plan: planOf({ kind: 'clock', ...OUTAGE, driftPpm: 0, jumpUs: 60_000_000 }), timing: {} },
   ));
 
-test('real timers and clocks are left alone', async () => {
+test('timers and clocks outside a simulation run stay real', async () => {
   const realTimer = timers.setTimeout(1, 'fired');
   await runToEnd((_, { sleep }) => sleep(1_000));
   assert.equal(await realTimer, 'fired');

@@ -22,8 +22,18 @@ const { privateKey } = generateKeyPairSync('ed25519');
 const FAILING: readonly [what: string, agent: Agent, checker: string, message: RegExp][] = [
   ['throws', boom, 'agent', /^host-0: Error: boom$/],
   ['rejects later', (_, { sleep }) => sleep(100).then(boom), 'agent', /boom/],
-  ['rejects with no error', () => Promise.reject({ why: 1n }), 'agent', /why: 1n/],
-  ['drops a rejection', () => void Promise.resolve().then(boom), 'unhandled-rejection', /boom/],
+  [
+    'rejects with a value that is not an Error',
+    () => Promise.reject({ why: 1n }),
+    'agent',
+    /why: 1n/,
+  ],
+  [
+    'leaves a rejection unhandled',
+    () => void Promise.resolve().then(boom),
+    'unhandled-rejection',
+    /boom/,
+  ],
   ['throws in a timer', () => setTimeout(boom, 100), 'uncaught', /^host-0: Error: boom$/],
   ['throws in a tick', () => process.nextTick(boom), 'uncaught', /boom/],
   ['throws in a microtask', () => queueMicrotask(boom), 'uncaught', /boom/],
@@ -33,9 +43,14 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     'uncaught',
     /boom/,
   ],
-  ['makes a link', (_, { sleep }) => sleep(1).then(() => symlink('a', 'b')), 'tripwire', /symlink/],
   [
-    'catches a tripwire',
+    'creates a symbolic link',
+    (_, { sleep }) => sleep(1).then(() => symlink('a', 'b')),
+    'tripwire',
+    /symlink/,
+  ],
+  [
+    'calls a blocked API and catches the error',
     () =>
       Promise.resolve()
         .then(() => generateKeyPairSync('ed25519'))
@@ -45,7 +60,12 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
   ],
   ['fetches', () => fetch('data:,'), 'tripwire', /fetch/],
   ['compresses on a thread', () => promisify(zlib.gzip)('text'), 'tripwire', /zlib\.gzip/],
-  ['seeks a prime on a thread', () => promisify(generatePrime)(16), 'tripwire', /generatePrime/],
+  [
+    'generates a prime on a thread',
+    () => promisify(generatePrime)(16),
+    'tripwire',
+    /generatePrime/,
+  ],
   [
     'signs on a thread',
     () => sign(null, Buffer.of(1), privateKey, boom),
@@ -53,7 +73,7 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     /crypto\.sign/,
   ],
   [
-    'compiles on a thread',
+    'compiles WebAssembly on a thread',
     () => Reflect.get(globalThis, 'WebAssembly').compile(Buffer.of()),
     'tripwire',
     /WebAssembly/,
@@ -73,7 +93,7 @@ const FAILING: readonly [what: string, agent: Agent, checker: string, message: R
     /nothing runs/,
   ],
   ['returns an Observable', () => timer(1), 'agent', /nothing runs/],
-  ['returns the real agent', () => boom, 'agent', /nothing runs/],
+  ['returns a function instead of running it', () => boom, 'agent', /nothing runs/],
   ['exits', () => process.exit(0), 'tripwire', /process\.exit/],
   [
     'sets a real timer',
@@ -97,7 +117,7 @@ for (const [what, agent, checker, message] of FAILING) {
   });
 }
 
-test('an import either finishes, as in Node 24, or fails the run', async () => {
+test('a dynamic import either completes, as in Node 24, or fails the run', async () => {
   let isLoaded = false;
   const violation = await violationOf(async () => {
     await import('../../../src/crdt.ts');
@@ -106,7 +126,7 @@ test('an import either finishes, as in Node 24, or fails the run', async () => {
   assert.equal(violation?.checker, isLoaded ? undefined : 'tripwire');
 });
 
-test('deterministic work is no violation, nor is a caught assertion', async () => {
+test('deterministic APIs and a caught assertion do not fail the run', async () => {
   const loaded = Promise.resolve('settings');
   await runToEnd(async () => {
     assert.equal(await loaded, 'settings');
@@ -140,7 +160,7 @@ const UNSETTLED: readonly [ClusterOptions['settled'], RegExp][] = [
   [() => new Promise(() => {}), /never answered/],
 ];
 
-test('a run fails if it never settles', async () => {
+test('a run fails if its settled callback never returns true', async () => {
   for (const [settled, message] of UNSETTLED) {
     const violation = await violationOf(() => {}, { settled });
     assert.equal(violation?.checker, 'settled');
@@ -150,7 +170,7 @@ test('a run fails if it never settles', async () => {
 
 const WITH_VM = { hosts: 3, guests: { 'host-0': ['x'] }, timing: {} };
 
-test('one-runner catches an agent that restarts the VM of a host that is only cut off', async () => {
+test('the one-runner checker detects an agent that restarts the VM of a host that is only partitioned', async () => {
   const agent: Agent = async (node) => {
     if (node.id !== 'host-1') return;
     await until(() => node.claim('x', 'agent'), 'the claim', {
@@ -163,14 +183,14 @@ test('one-runner catches an agent that restarts the VM of a host that is only cu
   assert.equal((await violationOf(agent, { ...WITH_VM, plan }))?.checker, 'one-runner');
 });
 
-test('the checkers catch a planted fault that loses a page', async ({ mock }) => {
+test('the checkers detect a deliberate bug that loses memory pages', async ({ mock }) => {
   mock.method(SimMemory.prototype, 'land', () => {});
   const agent: Agent = (node) =>
     node.id === 'host-0' && node.migrate('x', { to: 'host-1', verify: 'off' }).done;
   assert.match((await violationOf(agent, WITH_VM))?.checker ?? '', /^(?:landings|guest-writes)$/);
 });
 
-test('a run fails if its VMs do not run when the set-up ends', async () => {
+test('a run fails if its VMs are not running when setup ends', async () => {
   const violation = await violationOf(() => {}, { ...WITH_VM, timing: { setUpUs: 1_000 } });
   assert.match(violation?.message ?? '', /x was not yet running on host-0.*timing\.setUpUs/);
 });
@@ -189,7 +209,7 @@ const INVALID: readonly [object, RegExp][] = [
   [{ actors: [{}] }, /actor/],
 ];
 
-test('invalid options are refused with the cause', async () => {
+test('invalid simulateCluster options are refused with their cause', async () => {
   for (const [options, message] of INVALID) {
     await assert.rejects(
       violationOf(() => {}, options),

@@ -70,16 +70,16 @@ async function runSeeds(kinds: readonly FaultKind[]): Promise<Tally> {
   return tally;
 }
 
-test('cuts, loss, damage and pauses fail no stream and change no byte', async () => {
+test('partitions, packet loss, corruption and pauses neither fail a stream nor alter its data', async () => {
   assert.equal((await runSeeds(NETWORK_FAULTS)).finished, SEEDS * 3 * STREAMS_PER_AGENT);
 });
 
-test('a crash fails a stream at both ends, and never truncates it', async () => {
+test('a host crash fails a stream with an error, and never ends it as if it were complete', async () => {
   const { finished, failed } = await runSeeds(['crash', 'reset', 'pause']);
   assert.ok(finished > 0 && failed > 0, `${finished} streams finished and ${failed} failed`);
 });
 
-test('a run with streams replays exactly', async () => {
+test('a simulation with streams produces the same trace for the same seed', async () => {
   const run = () => simulateCluster(streaming(1, ['crash', 'reset'], { finished: 0, failed: 0 }));
   assert.equal((await run()).traceHash, (await run()).traceHash);
 });

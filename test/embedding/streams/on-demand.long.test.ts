@@ -12,7 +12,7 @@ const STEP_US = 100_000;
 /** An unused link closes after 20 s. */
 const IDLE_US = 40_000_000;
 
-test('in a large cluster a stream opens its link, and keeps it while it is idle', async () => {
+test('in a large cluster, a stream opens a link on demand and keeps it open while idle', async () => {
   const hosts = [...'abcdefghijkl'];
   const others = hosts.slice(1);
   const facades = new Map(

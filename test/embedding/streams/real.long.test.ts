@@ -36,7 +36,7 @@ function openTo(
   return cluster.node('host-0').streams.open(to, 'x');
 }
 
-test('a stream of writes of 1 GiB passes 4 GiB in constant memory', async (context) => {
+test('a stream carries more than 4 GiB in 1 GiB writes with bounded memory', async (context) => {
   const cluster = await openCluster(context);
   const before = process.memoryUsage.rss();
   let [sizeBytes, growthBytes, last] = [0, 0, ''];
@@ -73,7 +73,7 @@ test('small writes to a stalled reader meet back-pressure long before the window
   await finished(writer);
 });
 
-test('a stream in full flow survives one cut after another', async (context) => {
+test('a busy stream survives repeated connection losses', async (context) => {
   const cluster = await openCluster(context);
   const sizes: number[] = [];
   let cuts = 0;
@@ -90,7 +90,7 @@ test('a stream in full flow survives one cut after another', async (context) => 
   assert.deepEqual([sizes, cuts], [[64 * MIB], 5]);
 });
 
-test('both ends fail when a cut outlasts resumeGraceMs', async (context) => {
+test('both ends of a stream fail when a partition lasts longer than resumeGraceMs', async (context) => {
   const cluster = await openCluster(context, () => ({ resumeGraceMs: 100 }));
   let reader: Readable | undefined;
   const writer = await openTo(cluster, 'host-1', (stream) => {
@@ -105,7 +105,7 @@ test('both ends fail when a cut outlasts resumeGraceMs', async (context) => {
   await Promise.all(ends.map((end) => assert.rejects(finished(end), lost)));
 });
 
-test('a stream is unencrypted only where both hosts turned encryption off', async (context) => {
+test('a stream is unencrypted only if both hosts have turned encryption off', async (context) => {
   const cluster = await openCluster(context, (host) => ({
     encryption: host === 'host-2' ? 'on' : 'off',
   }));
@@ -120,7 +120,7 @@ test('a stream is unencrypted only where both hosts turned encryption off', asyn
   );
 });
 
-test('a VM migrates beside stalled and busy streams, and the process ends after the stop', async () => {
+test('a VM migrates while other streams are stalled or busy, and the process exits after the nodes stop', async () => {
   const program = fileURLToPath(new URL('./busy-host.js', import.meta.url));
   const { stdout } = await inVmFolder((folder) =>
     promisify(execFile)(process.execPath, [program, folder], { timeout: 120_000 }),

@@ -53,7 +53,7 @@ async function start(t: TestContext) {
 }
 
 test(
-  'a page written before its slice is sent once, and one written after it twice',
+  'in the first round, a page written before its slice of RAM is sent goes once; written afterwards, twice',
   ROOT,
   async (t) => {
     const { holder, round, next, scan } = await start(t);
@@ -70,7 +70,7 @@ test(
 );
 
 test(
-  'a hole that is filled before its slice is sent, and watched for a new hole',
+  'a hole that is filled before its slice of RAM is sent is included, and reported if it is punched again',
   ROOT,
   async (t) => {
     const { holder, next, scan } = await start(t);
@@ -85,15 +85,19 @@ test(
   },
 );
 
-test('a scan reports every page of the slices that are not tracked yet', ROOT, async (t) => {
-  const { next, scan } = await start(t);
-  await next();
-  assert.equal((await scan()).length, PAGES - SLICE);
-  assert.deepEqual(await scan(), []);
-});
+test(
+  'a dirty-page scan reports every page of the RAM slices that are not tracked yet',
+  ROOT,
+  async (t) => {
+    const { next, scan } = await start(t);
+    await next();
+    assert.equal((await scan()).length, PAGES - SLICE);
+    assert.deepEqual(await scan(), []);
+  },
+);
 
 test(
-  'unused RAM gets no page tables, and a tracker can follow one that is ending',
+  'tracking allocates no page tables for unused RAM, and a new tracker can start while the last one closes',
   ROOT,
   async (t) => {
     const pageCount = 2 ** 24;

@@ -29,7 +29,7 @@ async function start(t: TestContext, ...memory: readonly string[]): Promise<Gues
   return guest;
 }
 
-test('a VM can map its RAM in huge pages, from a tmpfs that is mounted nowhere', {
+test("a VM's RAM is eligible for transparent huge pages, on a tmpfs that has no mount point", {
   skip,
 }, async (t) => {
   const guest = await start(t, '-m', '64M');
@@ -50,13 +50,15 @@ test('a VM can map its RAM in huge pages, from a tmpfs that is mounted nowhere',
   );
 });
 
-test('RAM in a file of small pages is reported as that', async (t) => {
+test('a VM whose RAM file has no huge pages reports a host page size of 4 KiB', async (t) => {
   const backend = `memory-backend-file,id=ram,size=64M,share=on,mem-path=${tmpdir()}`;
   const guest = await start(t, '-m', '64M', '-object', backend, '-machine', 'memory-backend=ram');
   assert.equal(guest.hostPageBytes, 4096);
 });
 
-test('a process that may not mount gets a memfd, and is told why', { skip }, () => {
+test('without permission to mount a tmpfs, the RAM file falls back to a memfd and the reason is reported', {
+  skip,
+}, () => {
   const program = `
     const { createRamFile, hugeTmpfsProblem } = await import('${MODULE}');
     const { readlinkSync } = await import('node:fs');

@@ -54,14 +54,26 @@ async function startBackEnd(t: TestContext): Promise<string> {
 }
 
 const DEVICES: readonly [string, readonly string[], RegExp][] = [
-  ['a file system', ['-device', 'vhost-user-fs-pci,chardev=c,tag=t'], /vhost-user-fs-pci writes/],
-  ['a device with an id', ['-device', 'vhost-user-rng-pci,chardev=c,id=r'], /vhost-user-rng-pci/],
-  ['a network', ['-netdev', 'vhost-user,id=n,chardev=c'], /vhost-user network back-end writes/],
-  ['nothing', ['-device', 'virtio-rng-pci,id=vhost-user'], /^none$/],
+  [
+    'a vhost-user file system',
+    ['-device', 'vhost-user-fs-pci,chardev=c,tag=t'],
+    /vhost-user-fs-pci writes/,
+  ],
+  [
+    'a vhost-user device with an id',
+    ['-device', 'vhost-user-rng-pci,chardev=c,id=r'],
+    /vhost-user-rng-pci/,
+  ],
+  [
+    'a vhost-user network',
+    ['-netdev', 'vhost-user,id=n,chardev=c'],
+    /vhost-user network back-end writes/,
+  ],
+  ['that an id of vhost-user is harmless', ['-device', 'virtio-rng-pci,id=vhost-user'], /^none$/],
 ];
 
 for (const [name, devices, expected] of DEVICES) {
-  test(`vhost-user for ${name} is judged before any back-end maps the RAM`, async (t) => {
+  test(`the check for other writers to the RAM recognizes ${name}, before any back-end maps the RAM`, async (t) => {
     const args = [
       ...['-M', 'q35,memory-backend=ram', '-accel', 'tcg,tb-size=8', '-m', '16M', '-S'],
       ...['-object', `memory-backend-file,id=ram,size=16M,share=on,mem-path=${scratch(t)}`],
@@ -83,7 +95,7 @@ for (const [name, devices, expected] of DEVICES) {
   });
 }
 
-test('query-kvm is asked only where query-accelerators is missing', async () => {
+test('the accelerator is read from query-accelerators, or from query-kvm if QEMU lacks that command', async () => {
   const knowing = (known: string, answer: object) => ({
     ask: async <T>(command: string): Promise<T> => {
       if (command === known) return answer as T;
@@ -115,7 +127,9 @@ const AS_NOBODY = [
 ];
 const skip = process.getuid?.() === 0 ? false : 'changing the user needs root';
 
-test("an agent without root does not overlook root's processes", { skip }, async (t) => {
+test("an unprivileged agent reports that a root process maps, or could map, a VM's RAM file", {
+  skip,
+}, async (t) => {
   const map = async (path: string, uid: number): Promise<number> => {
     const child = spawn('/usr/bin/python3', ['-c', MAPPER, path], { uid, gid: uid, cwd: '/' });
     t.after(() => child.kill('SIGKILL'));
@@ -136,7 +150,7 @@ test("an agent without root does not overlook root's processes", { skip }, async
   assert.match(await verdict(), /a process that the agent may not inspect maps its RAM/);
 });
 
-test('a process that maps the RAM is found behind its other shared mappings', async (t) => {
+test('a process that maps the RAM file is found even if it has other shared mappings', async (t) => {
   const { pid, files } = await startRamHolder(t, 3, 1);
   const qmp = { ask: async <T>(): Promise<T> => [] as T };
   for (const file of files) {
@@ -148,7 +162,7 @@ test('a process that maps the RAM is found behind its other shared mappings', as
 const [major = 0, minor = 0] = release().split('.', 2).map(Number);
 const hasQuery = major > 6 || (major === 6 && minor >= 11);
 
-test('the mappings of an unrelated process need not be read', async (t) => {
+test('an unrelated process is ruled out without reading all its mappings, on Linux 6.11 and later', async (t) => {
   const [one, other] = [await startRamHolder(t, 2, 1), await startRamHolder(t, 1, 1)];
   const { inode } = other.files[0] ?? assert.fail();
   assert.equal(processes.mayShareFile(other.pid, inode), true);

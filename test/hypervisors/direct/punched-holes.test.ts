@@ -65,7 +65,7 @@ function span(first: number, count: number): number[] {
 for (const hasOwnTables of [false, true]) {
   const under = hasOwnTables ? 'as under KVM' : 'as under emulation';
 
-  test(`a punched page is reported once, whoever reads it before the scan, ${under}`, async (t) => {
+  test(`a punched page is reported dirty once, even if it is read or rewritten before the scan, ${under}`, async (t) => {
     const { holder, scan, punch, send } = await start(t, hasOwnTables);
     for (const first of [0, PAGES]) await holder.do('write', first, PAGES);
     assert.equal((await scan()).length, FILES * PAGES);
@@ -81,7 +81,7 @@ for (const hasOwnTables of [false, true]) {
     assert.deepEqual(await scan(), []);
   });
 
-  test(`a page first written during the migration is watched from then on, ${under}`, async (t) => {
+  test(`a page first written during the migration is reported dirty when it is punched later, ${under}`, async (t) => {
     const { holder, scan, punch, send, allocatedPages } = await start(t, hasOwnTables);
     await scan();
     await holder.do('write', 700, 2);
@@ -123,7 +123,7 @@ for (const hasOwnTables of [false, true]) {
     },
   );
 
-  test(`a skipped hole is tracked and watched once it is filled, ${under}`, async (t) => {
+  test(`a hole that the first round skipped is tracked for writes and punches once it is filled, ${under}`, async (t) => {
     const { holder, trackData, scan, punch, send, allocatedPages } = await start(t, hasOwnTables);
     await holder.do('write', 3, 1);
     assert.deepEqual(await trackData(), [3]);
@@ -138,7 +138,7 @@ for (const hasOwnTables of [false, true]) {
     assert.equal(allocatedPages(), 5);
   });
 
-  test(`a change after the scan of a paused VM is still found, ${under}`, async (t) => {
+  test(`a write or punch after the scan of a paused VM is found by the next scan, ${under}`, async (t) => {
     const { holder, scan, punch, send } = await start(t, hasOwnTables);
     await scan();
     await holder.do('write', 5, 1);
@@ -152,7 +152,7 @@ for (const hasOwnTables of [false, true]) {
     assert.deepEqual(await scan(), [6]);
   });
 
-  const title = `a copy of the reported pages ends equal after random steps, ${under}`;
+  const title = `copying the reported pages reproduces the RAM after random writes and punches, ${under}`;
   test(title, (t) => copyAtRandom(t, 'small'));
   test(`${title}, if holes are skipped`, (t) => copyAtRandom(t, 'small', 'skip'));
   test(`${title}, on transparent huge pages`, TRANSPARENT, (t) => copyAtRandom(t, 'transparent'));
@@ -205,7 +205,7 @@ function allowHugePages(t: TestContext, count: number): boolean {
   }
 }
 
-test('a punched huge page is reported, and no huge page is allocated', async (t) => {
+test('a punched huge page is reported dirty, and the scan allocates no huge page', async (t) => {
   if (!allowHugePages(t, 4)) return t.skip('this user may not allow huge pages');
   const { holder, scan, punch, send, allocatedPages } = await start(t, true, 'pool');
   await holder.do('write', 0, PAGES);
@@ -228,7 +228,7 @@ test('a punched huge page is reported, and no huge page is allocated', async (t)
   );
 });
 
-test('a large sparse file is watched to its end, and stays sparse', async (t) => {
+test('punched pages are found up to the end of a large sparse file, and the scan fills no holes', async (t) => {
   const pageCount = 2 ** 19;
   const holder = await startRamHolder(t, 1, pageCount);
   // The tracker's threads take 16,384 pages at a time.

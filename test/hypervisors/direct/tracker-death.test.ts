@@ -42,7 +42,7 @@ function hasTracers(target: number): boolean {
 }
 
 for (const victim of ['process', 'process group']) {
-  test(`SIGKILL of the agent's ${victim} during an injected call harms nobody`, async (t) => {
+  test(`SIGKILL of the agent's ${victim} during an injected system call leaves the traced process intact`, async (t) => {
     const holder = await startRamHolder(t, 1, 1);
     const { pid, files } = holder;
     const mask = statusOf(pid, 'SigBlk');

@@ -97,7 +97,7 @@ async function onePage(t: TestContext) {
   return { signals, send, endAt, loaded };
 }
 
-test('a page that arrives after the devices changes neither the RAM nor the digests', async (t) => {
+test('a page that arrives after the device state changes neither the RAM nor the digests', async (t) => {
   const { send, endAt, loaded } = await onePage(t);
   await send(FED);
   endAt(1);
@@ -106,7 +106,7 @@ test('a page that arrives after the devices changes neither the RAM nor the dige
   assert.deepEqual(await loaded(), [FED, digestOf(FED)]);
 });
 
-test('devices that overtake the last version of a page wait for it, though it keeps the CRC', async (t) => {
+test("device state that overtakes the last version of a page waits for it, even if the page's CRC is unchanged", async (t) => {
   await fc.assert(
     fc.asyncProperty(hiddenChanges, async (change) => {
       const { signals, send, endAt, loaded } = await onePage(t);
@@ -121,7 +121,7 @@ test('devices that overtake the last version of a page wait for it, though it ke
   );
 });
 
-test('a control stream that makes no sense is refused', async (t) => {
+test('a control stream with a malformed frame or RAM layout is refused', async (t) => {
   const link = { ...NO_BYTES, receivePages: NO_BYTES.receiveBytes };
   for (const bytes of [
     ...[frame(9), frame(4, word(0)), Buffer.of(1, 255, 255, 255, 255)],
@@ -140,7 +140,7 @@ test('a control stream that makes no sense is refused', async (t) => {
   }
 });
 
-test('a link that is gone when QEMU is ready leaves no thread and no socket behind', async (t) => {
+test('if the link is closed by the time QEMU is ready, the feeder fails to open and leaves no socket behind', async (t) => {
   const qemu = startFakeQemu(t);
   const receiveBytes = (): never => {
     throw new DwcpError('ERR_DWCP_CLOSED', 'the link was closed');
@@ -161,7 +161,7 @@ async function passWhole(t: TestContext, stream: Buffer) {
   return fed && Buffer.from(listDigests(fed));
 }
 
-test('an unparsed stream is digested on its way, and the RAM is found by its size', async (t) => {
+test('a migration stream that is forwarded unchanged is still digested, with the RAM block identified by its size', async (t) => {
   // With this many versions, some are split across two reads.
   const records = [...Array<Buffer>(200).fill(LATE), FED].map((page) => record('ram', 0, page));
   assert.deepEqual(await passWhole(t, streamOf({ module: 9, ram: 1 }, records)), digestOf(FED));
@@ -173,7 +173,7 @@ for (const [what, stream] of Object.entries({
   'has two blocks of the size of the RAM': streamOf({ other: 1, ram: 1 }, RECORDS),
   'has no block of the size of the RAM': streamOf({ ram: 2 }, RECORDS),
 })) {
-  test(`an unparsed stream that ${what} gives no digests`, async (t) => {
+  test(`a migration stream that is forwarded unchanged gives no digests if it ${what}`, async (t) => {
     assert.equal(await passWhole(t, stream), undefined);
   });
 }
@@ -198,7 +198,7 @@ async function overConnection(t: TestContext, stream: Buffer) {
   return { ram, feeder, events, loader };
 }
 
-test('from a dedicated connection, the RAM gets the last version of each page, and QEMU the rest', async (t) => {
+test('on a dedicated connection, the last version of each page is written to RAM, and QEMU gets all other records', async (t) => {
   const records: Buffer[] = [];
   const rom = record('rom', 0, randomBytes(PAGE_BYTES));
   // Three passes give every order of data and zeros. Many pages are split across two reads.
@@ -223,14 +223,14 @@ test('from a dedicated connection, the RAM gets the last version of each page, a
   assert.equal(feeder.isRepeatable, false);
 });
 
-test('from a dedicated connection, a page outside the RAM keeps the devices from QEMU', async (t) => {
+test('on a dedicated connection, a page outside the RAM fails the stream before QEMU gets the device state', async (t) => {
   const stream = streamOf(BLOCKS, [record('ram', 0), record('ram', PAGES)]);
   const { events, loader } = await overConnection(t, stream);
   assert.match(events.join(), /a page is outside every RAM block/);
   assert.ok(!loader.bytes.includes(DEVICES));
 });
 
-test('from a dedicated connection, a stream whose first page cannot be parsed is not changed', async (t) => {
+test('on a dedicated connection, a stream whose first page cannot be parsed is forwarded unchanged', async (t) => {
   const stream = streamOf(BLOCKS, [word(0x800), record('ram', 0, FED)]);
   const { events, loader } = await overConnection(t, stream);
   assert.deepEqual(events, []);

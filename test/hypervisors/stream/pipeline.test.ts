@@ -37,7 +37,7 @@ function assertSameRam(loaded: Loader, wanted: Loader): void {
 }
 
 for (const name of ['q35-return-path.0', 'pc-virtio.0', 'q35-blocks.0']) {
-  test(`the stream ${name} of a real QEMU makes the same machine`, async (t) => {
+  test(`the recorded QEMU stream ${name} gives the same RAM and device state after passing through the pipeline`, async (t) => {
     const wanted = new Loader(t).push(recorded(name));
     const [largest] = [...wanted.blocks.values()].map(({ sizeBytes }) => sizeBytes / PAGE_BYTES);
     const qemu = startFakeQemu(t, { oldByte: 0xee });
@@ -54,7 +54,7 @@ for (const name of ['q35-return-path.0', 'pc-virtio.0', 'q35-blocks.0']) {
 }
 
 for (const encodes of [false, true]) {
-  test(`NUMA nodes of one size get the last version of each page (encoded: ${encodes})`, async (t) => {
+  test(`NUMA nodes of equal size each receive the last version of their pages (encoded: ${encodes})`, async (t) => {
     const pages = 331;
     const records: Buffer[] = [];
     const base = randomBytes(PAGE_BYTES);
@@ -84,7 +84,7 @@ for (const encodes of [false, true]) {
   });
 }
 
-test('the source holds few pages while the destination takes none, and sends them later', async (t) => {
+test('the source buffers a bounded number of pages while the destination is not reading, and sends them later', async (t) => {
   const pages = 4096;
   const content = randomBytes(PAGE_BYTES);
   const qemu = startFakeQemu(t, { isPaused: true });
@@ -117,7 +117,7 @@ for (const [what, bytes] of Object.entries({
   });
 }
 
-test('a stream that breaks its format among the pages fails, and gives no devices away', async (t) => {
+test('a stream with an invalid page record fails before QEMU gets the device state', async (t) => {
   const qemu = startFakeQemu(t);
   const { stream, events } = await openPipeline(t, qemu, { ramPages: 8 });
   stream.write(streamOf({ ram: 8 }, [record('ram', 0), record('ram', 8)]));
@@ -126,7 +126,7 @@ test('a stream that breaks its format among the pages fails, and gives no device
   assert.ok(!qemu.loader.bytes.includes(DEVICES));
 });
 
-test('a QEMU that dies before the stream begins is replaced, and the next gets all of it', async (t) => {
+test('a destination QEMU that dies before the stream begins can be replaced by one that gets the whole stream', async (t) => {
   const [first, second] = [startFakeQemu(t), startFakeQemu(t)];
   const { stream, events, feeder } = await openPipeline(t, first, { ramPages: 8 });
   (await first.socket).destroy();
@@ -139,7 +139,7 @@ test('a QEMU that dies before the stream begins is replaced, and the next gets a
   assertSameRam(second.loader, wanted);
 });
 
-test('a QEMU that dies with its pages needs a new stream, and the old one is not blocked', async (t) => {
+test('a destination QEMU that dies after receiving pages cannot be replaced mid-stream, and the sender is not blocked', async (t) => {
   const [first, second] = [startFakeQemu(t), startFakeQemu(t)];
   const { stream, events, feeder, carrier } = await openPipeline(t, first, { ramPages: 8 });
   const send = async (page: number): Promise<void> => {

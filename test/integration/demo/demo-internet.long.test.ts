@@ -53,7 +53,7 @@ async function assertNothingLeft(guardian: number, sizeBytes: number): Promise<v
 }
 
 describe('the demo in internet mode', { skip: needsRoot, timeout: 240_000 }, () => {
-  it('moves a live guest over a WAN, verifies it, and says over what', async () => {
+  it("migrates a running VM over an emulated WAN, verifies it, and reports the link's profile", async () => {
     const sizeBytes = 16 * 2 ** 20 + MARK_BYTES;
     const demo = await startDemo(sizeBytes);
     const document = JSON.parse(await demo.document) as Record<string, unknown>;

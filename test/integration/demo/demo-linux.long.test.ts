@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runDemo } from './run-demo.ts';
 
-test('the demo moves a real Linux VM whose counter has no gap and no step back', {
+test('the demo migrates a real Linux VM whose counter neither skips nor repeats a number', {
   timeout: 400_000,
 }, async () => {
   const { document } = await runDemo('--guest', 'qemu', '--accel', 'tcg', '--size', '128MiB');

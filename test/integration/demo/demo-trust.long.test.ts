@@ -9,7 +9,7 @@ const DWCP = fileURLToPath(new URL('../../../../bin/dwcp.js', import.meta.url));
 const environment = { ...process.env, DWCP_NO_SETUP: '1' };
 const run = promisify(execFile);
 
-test('a VM moves among hosts of which one lies, and the liar is proven guilty', {
+test('the demo migrates a VM in a cluster with one Byzantine host, and produces verifiable evidence against it', {
   timeout: 300_000,
 }, async () => {
   const sizes = ['--size', '64MiB', '--dirty-rate', '40MiB/s', '--election-ms', '1000'];

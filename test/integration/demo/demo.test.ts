@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runDemo } from './run-demo.ts';
 
-test('the demo moves a live guest and ends verified', { timeout: 120_000 }, async () => {
+test('the demo migrates a running VM and verifies its memory', { timeout: 120_000 }, async () => {
   const { document, stderr } = await runDemo('--size', '64MiB', '--dirty-rate', '40MiB/s');
   assert.doesNotMatch(stderr, /[{}]/, 'people read sentences there');
   assert.equal(document.verified, true);

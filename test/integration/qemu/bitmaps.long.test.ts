@@ -50,7 +50,7 @@ async function diskAt(host: Host): Promise<Record<string, number | undefined>> {
 
 for (const memory of ['direct', 'stream'] as const) {
   for (const disk of ['shared', 'copied'] as const) {
-    test(`the bitmaps of a ${disk} disk go there and back, with memory by ${memory}`, async () => {
+    test(`the dirty bitmaps of a ${disk} disk survive a migration there and back on the ${memory} data path`, async () => {
       const vm = `${memory}-${disk}`;
       const file = join(disk === 'shared' ? cluster.shared : cluster.local, vm);
       // So large that its bitmaps would keep QEMU from ever switching over by itself.

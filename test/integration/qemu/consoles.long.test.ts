@@ -33,7 +33,7 @@ async function logins(host: string, port: number): Promise<readonly number[]> {
   return [...offer].slice(1);
 }
 
-test("a defined VM gets its host's address and a free display", async () => {
+test("a defined VM's VNC console listens on the address of the host where it starts, on a free display", async () => {
   const args = [...IDLE_GUEST, '-vnc', `${a}:1,websocket=5800`];
   for (const vm of ['first', 'second']) {
     await agent('a').defineVm(vm, { kind: 'qemu', args, sharedDisks: [], localDisks: [] });
@@ -44,7 +44,7 @@ test("a defined VM gets its host's address and a free display", async () => {
   await listens('b', 'second', `vnc://${b}:5902`, `ws://${b}:5801`);
 });
 
-test('a console moves to a free display, stays locked, and says both', async () => {
+test('a migrated VNC console with a password moves to a free display and is locked, with a warning for each', async () => {
   const args = [...IDLE_GUEST, '-display', `vnc=${a}:1,password,to=9`];
   const { qmpPath } = await cluster.host('a').startQemu(qemu, args);
   await agent('a').startGuest('qemu', 'locked', { qmpPath });
@@ -64,7 +64,7 @@ test('a console moves to a free display, stays locked, and says both', async () 
   assert.deepEqual(await logins(a, 5903), [2]);
 });
 
-test('a console in a network that the destination lacks arrives on loopback', async () => {
+test('a console whose subnet the destination lacks listens on loopback after the migration, with a warning', async () => {
   cluster.host('a').ip('address add 10.88.0.1/24 dev br0');
   await agent('a').startGuest('qemu', 'private', { args: [...IDLE_GUEST, '-vnc', '10.88.0.1:7'] });
   const { warnings } = await agent('a').migrate('private', { to: 'b' }, () => {});

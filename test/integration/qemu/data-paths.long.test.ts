@@ -17,7 +17,7 @@ async function dwcp({ cluster }: Hosts, host: string, ...argv: string[]): Promis
   return (await promisify(execFile)(process.execPath, args, { env })).stdout;
 }
 
-test('a QEMU that may not be traced takes the stream, and list, status and receipt name the cause', (t) =>
+test("a VM that cannot be traced falls back to QEMU's migration stream, and list, status and receipt give the cause", (t) =>
   withHosts(async (hosts) => {
     const { a, watch } = hosts;
     const program = join(folder, 'tracer');

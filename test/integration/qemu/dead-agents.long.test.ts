@@ -148,15 +148,15 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
 
 for (const { dataPath, mode } of FAULTY_WAYS) {
   const way = `${dataPath}, ${mode}`;
-  test(`kill -9 of the destination in mid-stream (${way}): the guest goes on, the destination QEMU is removed, the next move succeeds`, () =>
+  test(`kill -9 of the destination agent in mid-stream (${way}): the VM keeps running, the destination QEMU is removed, the next migration succeeds`, () =>
     withHosts((hosts) => destinationDies(hosts, dataPath), mode));
-  test(`kill -9 of a destination that comes back (${way}): the same move sends the guest to a fresh destination QEMU`, () =>
+  test(`kill -9 and restart of the destination agent (${way}): the same migration continues with a new destination QEMU`, () =>
     withHosts((hosts) => destinationComesBack(hosts, dataPath), mode, AGENT_BACK_WITHIN_MS));
-  test(`kill -9 of the source in mid-stream (${way}): the guest goes on, and the next agent moves it with a fresh destination QEMU`, () =>
+  test(`kill -9 of the source agent in mid-stream (${way}): the VM keeps running, and the restarted agent migrates it to a new destination QEMU`, () =>
     withHosts((hosts) => sourceDies(hosts, dataPath), mode, AGENT_BACK_WITHIN_MS));
 }
 
-test('a VM with local disks keeps its pages and blocks through a restart of each agent', () =>
+test('a migration with local disks keeps the pages and blocks already sent when either agent restarts', () =>
   withHosts(
     async (hosts) => {
       const { cluster, a, b, watch } = hosts;
@@ -212,7 +212,7 @@ test('a VM with local disks keeps its pages and blocks through a restart of each
     AGENT_BACK_WITHIN_MS,
   ));
 
-test("a guest whose agent died right after its start is its operator's to pause", () =>
+test("an agent that died right after starting a VM clears its own pause record on restart, so later pauses are the operator's", () =>
   withHosts(async (hosts) => {
     const { cluster } = hosts;
     await start(hosts, NOISY);

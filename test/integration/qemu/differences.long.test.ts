@@ -80,7 +80,7 @@ function migration({ a }: Hosts, options: Partial<MigrateOptions>) {
 }
 
 for (const { dataPath, mode } of FAULTY_WAYS) {
-  test(`a lost write is found before and after the switchover (${dataPath}, ${mode})`, () =>
+  test(`verification finds a lost write, both before and after the switchover (${dataPath}, ${mode})`, () =>
     withHosts(async (hosts) => {
       await start(hosts, LOUD, dataPath);
       await assert.rejects(disturbed(hosts, migration(hosts, { verify: 'strict' }), damageSource), {
@@ -106,7 +106,7 @@ for (const { dataPath, mode } of FAULTY_WAYS) {
     }, mode));
 }
 
-test('a strict comparison finds a write by another process to the RAM at the destination', () =>
+test('strict verification finds a write by another process to the RAM at the destination', () =>
   withHosts(async (hosts) => {
     await start(hosts, LOUD);
     const damageDestination = async () => {
@@ -124,7 +124,7 @@ test('a strict comparison finds a write by another process to the RAM at the des
     );
   }));
 
-test("a strict comparison finds the destination's data in a hole of the source's RAM", () =>
+test("strict verification finds data at the destination where the source's RAM has a hole", () =>
   withHosts(async (hosts) => {
     await start(hosts, LOUD);
     const page = (48 * MIB) / PAGE_BYTES;
@@ -145,7 +145,7 @@ test("a strict comparison finds the destination's data in a hole of the source's
   }));
 
 for (const hasBalloon of [true, false]) {
-  test(`a page that is discarded at the source ${hasBalloon ? 'is excused by a balloon' : 'differs without a balloon'}`, () =>
+  test(`in verification, a page discarded at the source ${hasBalloon ? 'is excused by a balloon' : 'differs without a balloon'}`, () =>
     withHosts(async (hosts) => {
       await start(
         hosts,
@@ -170,7 +170,7 @@ for (const hasBalloon of [true, false]) {
     }));
 }
 
-test('dwcp migrate exits 1 for a disk that arrived different, and --json holds the receipt', () =>
+test('dwcp migrate exits 1 if a copied disk fails verification, and --json still prints the receipt', () =>
   withHosts(async (hosts) => {
     const image = join(hosts.cluster.directory, 'disk.raw');
     writeFileSync(image, randomBytes(DISK_BYTES));

@@ -56,7 +56,7 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
 }
 
 for (const dataPath of ['direct', 'stream'] as const) {
-  test(`a destination QEMU that is killed while pages come (${dataPath}) is started again, and the VM arrives`, () =>
+  test(`a destination QEMU that is killed during pre-copy (${dataPath}) is restarted, and the migration completes`, () =>
     withHosts((hosts) => destinationIsKilled(hosts, dataPath), 'internet'));
 }
 
@@ -79,7 +79,7 @@ function isConnected(pid: number): boolean {
   return connections.some(([, inode]) => descriptorLinks(pid).includes(`socket:[${inode}]`));
 }
 
-test('a destination QEMU may die ten times; a destination QEMU that dies every time fails the move, and the guest goes on', () =>
+test('a migration survives ten deaths of the destination QEMU, but fails if they continue, and the VM keeps running', () =>
   withHosts(async (hosts) => {
     const { cluster, a, b, watch } = hosts;
     await start(hosts, LOUD);
@@ -100,7 +100,7 @@ test('a destination QEMU may die ten times; a destination QEMU that dies every t
     await countsOn(watch, 10);
   }));
 
-test('a device that is unplugged during the rounds fails the move by name, and never comes back', () =>
+test("unplugging a device during pre-copy fails the migration with the device's name, and the VM keeps running", () =>
   withHosts(async (hosts) => {
     const path = join(hosts.cluster.directory, 'monitor');
     const usb = ['-device', 'qemu-xhci', '-device', 'usb-tablet,id=tablet'];
@@ -113,7 +113,7 @@ test('a device that is unplugged during the rounds fails the move by name, and n
     await countsOn(hosts.watch, 10);
   }));
 
-test('a RAM file that is truncated during its move fails the move by name, and the agent lives', (t) =>
+test('truncating a RAM file during pre-copy fails the migration with that cause, and the agent and VM keep running', (t) =>
   withHosts(async (hosts) => {
     const file = `/dev/shm/dwcp-test-ram-${process.pid}`;
     t.after(() => rmSync(file, { force: true }));

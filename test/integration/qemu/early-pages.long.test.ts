@@ -21,7 +21,7 @@ function ramOf(pid: number): readonly string[] {
   return paths.filter((path) => linkOf(path).includes('dwcp-guest-ram'));
 }
 
-test('pages arrive before QEMU, which may still refuse the VM without harm', async (t) => {
+test('pages are sent before the destination QEMU has started, and its later refusal leaves the VM running at the source', async (t) => {
   const wrapped = {
     ...qemu,
     binary: '/bin/bash',

@@ -92,7 +92,7 @@ async function runsOn(host: string, vm: string): Promise<void> {
   );
 }
 
-test('with local files, it migrates there and back, and keeps its connection, PCRs and NVRAM', async (t) => {
+test('a VM with local files migrates there and back, and keeps its network connection, TPM PCRs and NVRAM', async (t) => {
   const address = await start('desk', 1, cluster.host('a').file('desk'), `${cluster.local}/desk`);
   const shell = await GuestShell.open(address, screenOf('desk'));
   t.after(async () => {
@@ -122,7 +122,7 @@ test('with local files, it migrates there and back, and keeps its connection, PC
   }
 });
 
-test('with shared files, it restarts elsewhere after its host has died', async (t) => {
+test('a VM with shared files restarts on another host, with its latest data, after its host has died', async (t) => {
   const directory = join(cluster.shared, 'server');
   const address = await start('server', 2, directory, directory);
   const first = await GuestShell.open(address, screenOf('server'));

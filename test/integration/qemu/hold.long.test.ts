@@ -18,7 +18,7 @@ async function dwcp({ cluster }: Hosts, ...args: readonly string[]): Promise<str
   return (await promisify(execFile)(process.execPath, all, { env })).stdout;
 }
 
-test('a held QEMU outlasts both agents and a refused cutover, and then arrives verified', async () => {
+test('a held migration survives a restart of both agents and a refused cutover, and then completes verified', async () => {
   await withHosts(async (hosts) => {
     const { cluster, a, b, watch } = hosts;
     const dataDir = cluster.dataDirs[0] ?? '';
@@ -77,7 +77,7 @@ test('a held QEMU outlasts both agents and a refused cutover, and then arrives v
   });
 });
 
-test("a VM that needs QEMU's stream is refused before its destination is started", async () => {
+test("holding a migration that needs QEMU's migration stream is refused before the destination starts a QEMU", async () => {
   await withHosts(async (hosts) => {
     await start(hosts, NOISY, 'stream');
     await assert.rejects(hosts.a.hold('vm', { to: 'b' }, ignore), {

@@ -61,7 +61,7 @@ async function logsOn(log: string): Promise<void> {
   assert.equal((all.at(-1) ?? 0) - (all[0] ?? 0), all.length - 1);
 }
 
-test('a QEMU that was started as a user keeps it, its groups and its sandbox on every data path', async () => {
+test('a QEMU started as an unprivileged user keeps that user, its groups and its sandbox on every data path', async () => {
   const bios = join(folder, 'scribbler.bin');
   execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
   // The capability only lets this QEMU read its own program, which may lie in root's home.
@@ -117,7 +117,7 @@ test('a QEMU that was started as a user keeps it, its groups and its sandbox on 
   await on('a').stopVm('user', true);
 });
 
-test('a QEMU in a chroot takes its local disk there and back, across a restart of the agent', async () => {
+test('a QEMU in a chroot migrates with its local disk there and back, with an agent restart in between', async () => {
   const jail = join(cluster.local, 'jail');
   fs.mkdirSync(cluster.host('a').file('jail'));
   makeDisk(cluster.host('a').file('jailed.raw'), 0);
@@ -147,7 +147,7 @@ test('a QEMU in a chroot takes its local disk there and back, across a restart o
   await on('a').stopVm('jailed', true);
 });
 
-test('a copied image belongs to the user, whose QEMU can take a snapshot of it', async () => {
+test("a copied disk image belongs to the VM's user, so the destination QEMU can take a snapshot of it", async () => {
   makeDisk(cluster.host('a').file('own.raw'), NOBODY);
   const monitor = join(cluster.shared, 'own.qmp');
   await adopt('own', [
@@ -163,7 +163,7 @@ test('a copied image belongs to the user, whose QEMU can take a snapshot of it',
   await on('b').stopVm('own', true);
 });
 
-test('a defined VM starts and migrates as its user, and not without it or on the disk of another', async () => {
+test('a defined VM starts and migrates as its user, and is refused if the user is missing or another owns its disk', async () => {
   const disk = join(cluster.shared, 'defined.raw');
   makeDisk(disk, 54_321);
   const define = (...user: string[]) =>
@@ -186,7 +186,7 @@ test('a defined VM starts and migrates as its user, and not without it or on the
   await on('c').stopVm('defined', true);
 });
 
-test('a dry run leaves no trace, and a migration provides directories, the pid file and configured devices', async () => {
+test('a migration recreates directories, the pid file and -readconfig devices, and a dry run creates nothing', async () => {
   const { shared, local } = cluster;
   const [a, b] = [cluster.host('a'), cluster.host('b')];
   fs.mkdirSync(a.file('web/sockets'), { recursive: true, mode: 0o750 });

@@ -51,5 +51,5 @@ async function thereAndBack(hosts: Hosts): Promise<void> {
   await countsOn(watch, 10);
 }
 
-test('a VM with NUMA nodes is verified, and goes on when the link begins to compress', () =>
+test('a VM with private RAM in NUMA nodes migrates verified, also if compression is turned on mid-migration', () =>
   withHosts(thereAndBack));

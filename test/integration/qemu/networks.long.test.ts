@@ -115,7 +115,7 @@ function heardOn(host: string): Promise<unknown> {
   return until(isHeard, `the switch hears the VM on the port of ${host}`);
 }
 
-test('cards of every spelling go there and back, each with its own settings', async () => {
+test('NICs in every option syntax migrate there and back, each keeping its tap and bridge port settings', async () => {
   const onBridge = (flags: string): string =>
     `ip link set $1 mtu 9000 master br0 up; ip link set $1 type bridge_slave ${flags}`;
   const plugged = { type: 'tap', id: 'p', ifname: 'plugged', script: 'no', downscript: 'no' };
@@ -164,7 +164,7 @@ test('cards of every spelling go there and back, each with its own settings', as
   await stop('cards', 'a');
 });
 
-test("a defined VM's macvtap comes up only when the VM arrives, and ends with it across a restart", async () => {
+test("a destination's macvtap stays down until the cutover, survives agent restarts, and is removed when the VM stops", async () => {
   await define('direct', ['-netdev', 'tap,id=n,macvtap=br0,mode=vepa', ...nic('n', `,mac=${MAC}`)]);
   const a = clientOf(cluster, 'a');
   await a.startVm('direct', 'a');
@@ -192,7 +192,7 @@ test("a defined VM's macvtap comes up only when the VM arrives, and ends with it
   await stop('direct', 'b');
 });
 
-test('a port that changes while its migration is held does not arrive as it was before', async () => {
+test("the cutover of a held migration is refused if the VM's bridge port settings have changed meanwhile", async () => {
   await define('held', ['-nic', 'bridge,br=br0,ifname=held0,hairpin=on,model=ne2k_isa']);
   const a = clientOf(cluster, 'a');
   await a.startVm('held', 'a');
@@ -209,7 +209,7 @@ test('a port that changes while its migration is held does not arrive as it was 
   await stop('held', 'a');
 });
 
-test("what dwcp cannot recreate is refused by name, or left to the destination's hook", async () => {
+test('routes and qdiscs on a tap cause a refusal that names them, unless the destination has a network hook', async () => {
   const routed = script('routed', 'ip link set $1 up; ip route add 10.78.0.9 dev $1');
   await adopt('routed', ['-netdev', `tap,id=n,ifname=routed0,${routed}`, ...nic('n')]);
   const a = cluster.host('a');
@@ -236,7 +236,7 @@ test("what dwcp cannot recreate is refused by name, or left to the destination's
   await untilEqual(calls, wanted, 'the hook saw each step');
 });
 
-test('a hook that fails as the VM arrives is named in the result', async () => {
+test("a network hook that fails when the VM arrives causes a warning in the migration's receipt", async () => {
   const routed = script('unlucky', 'ip link set $1 up; ip route add 10.78.0.7 dev $1');
   await adopt('unlucky', ['-netdev', `tap,id=n,${routed}`, ...nic('n')]);
   const { warnings } = await move('unlucky', 'a', 'c');
@@ -244,7 +244,7 @@ test('a hook that fails as the VM arrives is named in the result', async () => {
   await stop('unlucky', 'c');
 });
 
-test('a tap that the operator has prepared on both hosts needs no hook, and stays', async () => {
+test('a tap that the operator has created on both hosts is used without a hook, and is not deleted with the VM', async () => {
   for (const host of ['a', 'b']) {
     cluster
       .host(host)

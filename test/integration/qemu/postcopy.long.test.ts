@@ -78,7 +78,7 @@ function judge(receipt: MigrationReceipt): void {
   assert.deepEqual([receipt.postcopy, receipt.verified], [true, null]);
 }
 
-test('a guest that does not converge is moved by post-copy where that is allowed, counts on without a gap, and moves on', () =>
+test('a VM that does not converge migrates by post-copy if allowed, keeps counting, and can migrate again', () =>
   withGuest(async (hosts) => {
     const { a, b, watch } = hosts;
     const phases = new Set<string>();
@@ -90,7 +90,7 @@ test('a guest that does not converge is moved by post-copy where that is allowed
     assert.equal(watch.fault, null);
   }));
 
-test('a link that is cut in the middle of post-copy costs time, and neither the guest nor a page', () =>
+test('a post-copy migration completes without losing a page after its link is cut', () =>
   withGuest(async (hosts) => {
     // Trigger the cut from a step of the destination, because a timer might fire after the
     // migration ends.
@@ -103,7 +103,7 @@ test('a link that is cut in the middle of post-copy costs time, and neither the 
     await countsOn(hosts);
   }));
 
-test('a source agent that dies in post-copy wakes nothing: its copy is kept, and it says what is missing where', () =>
+test('a source agent killed in post-copy keeps its copy paused after a restart, and reports the missing memory', () =>
   withGuest(async (hosts) => {
     const { a, b, cluster } = hosts;
     // Trigger the kill from a step of the destination, because a timer might fire before the guest

@@ -77,7 +77,7 @@ async function statusBy(path: string): Promise<string> {
   return status;
 }
 
-test('a disk that QEMU could not open again to hand it over is refused by name', async () => {
+test('a disk with a relative path that QEMU could not reopen at the handover is refused, and the error names it', async () => {
   await startVm('disk.raw');
   const guest = { qmpPath: join(folder, 'agent.qmp'), sharedDisks: ['disk.raw'] };
   await a.startGuest('qemu', 'back', guest);
@@ -87,7 +87,7 @@ test('a disk that QEMU could not open again to hand it over is refused by name',
   await until(async () => (await a.status()).owners.length === 0, 'it has ended');
 });
 
-test('a disk that was forgotten is declared by adopting the VM again', async () => {
+test('adopting a VM again can declare a shared disk that the first adoption omitted', async () => {
   await startVm(join(folder, 'disk.raw'));
   const guest = { qmpPath: join(folder, 'agent.qmp') };
   await a.startGuest('qemu', 'vm', guest);
@@ -100,7 +100,7 @@ test('a disk that was forgotten is declared by adopting the VM again', async () 
   assert.deepEqual((await a.migrate('vm', options, () => {})).disks, []);
 });
 
-test('its monitors answer where they did, and what it does when it is shut off stays', async () => {
+test("after a migration, the operator's monitor socket keeps its path and the VM keeps its shutdown action", async () => {
   const [guest] = await b.guests();
   const own = join(folder, 'own.qmp');
   assert.equal(await statusBy(own), 'running');
@@ -109,7 +109,7 @@ test('its monitors answer where they did, and what it does when it is shut off s
   assert.ok(commandLine(guest?.pid ?? 0).includes('shutdown=pause'));
 });
 
-test('one that is released runs on without its agent, is not ended by the next, and can be taken over again', async () => {
+test('a VM released from management keeps running through an agent restart, and can be adopted and migrated again', async () => {
   const [guest] = await b.guests();
   const pid = guest?.pid ?? 0;
   await b.releaseGuest('vm');

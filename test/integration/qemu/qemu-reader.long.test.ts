@@ -37,7 +37,7 @@ async function reader() {
   };
 }
 
-test(`a guest that reads its disk past the page cache all the time is moved ${MOVES} times, and no page differs`, async () => {
+test(`a VM that constantly reads its disk with direct I/O migrates ${MOVES} times, and no page differs`, async () => {
   const { qemu, args } = await reader();
   const disk = readerDisk(join(folder, 'moved.raw'));
   const cluster = await startSeparateCluster({
@@ -65,7 +65,7 @@ test(`a guest that reads its disk past the page cache all the time is moved ${MO
   }
 });
 
-test(`a QEMU with an iothread and a busy disk outlives that its writes are tracked ${TRACKINGS} times`, async () => {
+test(`a QEMU with an iothread and a busy disk survives starting and stopping write tracking ${TRACKINGS} times`, async () => {
   const { qemu, args } = await reader();
   const ram = new OwnRam([...args, ...readerDisk(join(folder, 'tracked.raw'))]);
   const runDirectory = join(folder, 'qemu-guests', 'vm');

@@ -91,7 +91,7 @@ async function end(client: AdminClient, host: 0 | 1): Promise<void> {
   await until(async () => (await a.status()).owners.length === 0, 'nobody owns it');
 }
 
-test('one that was paused, or never let run, arrives so, moves on, and runs when its operator says so', async () => {
+test('a VM that is paused or was started with -S stays so through migrations, until the operator resumes it', async () => {
   for (const [vm, args] of [
     ['fresh', ['-S']],
     ['held', []],
@@ -117,7 +117,7 @@ test('one that was paused, or never let run, arrives so, moves on, and runs when
   }
 });
 
-test('a dry run tells what a move would take or why it would be refused, and leaves nothing behind', async () => {
+test("a dry run reports a migration's size and duration, or why it would be refused, and leaves nothing behind", async () => {
   const rom = join(folder, 'rom.bin');
   writeFileSync(rom, randomBytes(4096));
   const loader = ['-device', `loader,file=${rom},addr=0x2000000,force-raw=on`];
@@ -135,7 +135,7 @@ test('a dry run tells what a move would take or why it would be refused, and lea
   await end(a, 0);
 });
 
-test('what happens in the midst of a move goes with the VM', async () => {
+test('a VM that is paused, reset or shut down during its migration arrives in the resulting state', async () => {
   const happenings: readonly (readonly [string, string, string])[] = [
     ['paused', 'stop', 'paused'],
     ['reset', 'system_reset', 'running'],
@@ -156,7 +156,7 @@ test('what happens in the midst of a move goes with the VM', async () => {
   await end(b, 1);
 });
 
-test('one that ends in the midst of its move is gone from both hosts, and the move says so', async () => {
+test('a VM that exits during its migration fails the migration, and is removed from both hosts', async () => {
   await a.startGuest('qemu', 'ends', { args: GUEST });
   const error = await meanwhile('ends', async () => {
     await tell(dirOf(0), 'quit');
@@ -168,7 +168,7 @@ test('one that ends in the midst of its move is gone from both hosts, and the mo
   await untilEqual(() => b.guests(), [], 'the destination forgets the VM');
 });
 
-test('a snapshot in the midst of a move ends it, and the VM runs on with its overlay', async () => {
+test('a disk snapshot during a migration fails the migration, and the VM keeps running on its overlay', async () => {
   await a.startGuest('qemu', 'snap', {
     args: [...GUEST, ...DISK],
     sharedDisks: [disk, `${disk}.q`],

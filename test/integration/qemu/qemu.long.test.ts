@@ -23,7 +23,7 @@ import {
 } from './hosts.ts';
 
 for (const { dataPath, mode } of WAYS) {
-  test(`a QEMU guest moves there (${dataPath}) and back in ${mode} mode, compared page by page, and counts on without a gap`, () =>
+  test(`a QEMU VM migrates there (${dataPath}) and back in ${mode} mode, every page is verified, and its counter never skips`, () =>
     withHosts((hosts) => movesThereAndBack(hosts, dataPath, mode), mode));
 }
 
@@ -48,7 +48,7 @@ async function movesThereAndBack(hosts: Hosts, dataPath: DataPathName, mode: Mod
   }
 }
 
-test('memory that a guest never touched takes none at its destination, and is compared all the same', () =>
+test('RAM that the guest never touched is not allocated at the destination, but is still verified', () =>
   withHosts(async (hosts) => {
     await start(
       hosts,
@@ -62,7 +62,7 @@ test('memory that a guest never touched takes none at its destination, and is co
     await countsOn(hosts.watch, 10);
   }));
 
-test('a guest that writes faster than the link carries is throttled on the direct path', () =>
+test('a VM that dirties memory faster than the link can send it is throttled on the direct path', () =>
   withHosts(async ({ a }) => {
     const bios = join(folder, 'scribbler.bin');
     execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
@@ -75,7 +75,7 @@ test('a guest that writes faster than the link carries is throttled on the direc
     assert.ok(receipt.steps.includes('throttle the vCPUs by 25 %'), receipt.steps.join('; '));
   }));
 
-test('with its flags off a guest moves within the stream of QEMU', () =>
+test("with the direct-memory and encoding-v3 feature flags off, a VM migrates through QEMU's migration stream", () =>
   withHosts(async (hosts) => {
     await start(hosts, GUEST);
     for (const flag of ['direct-memory', 'encoding-v3'] as const) {
@@ -92,7 +92,7 @@ function overTrustedNetwork(work: Parameters<typeof withHosts>[0]): Promise<void
   return withHosts(work, 'datacenter', 2000, 'off');
 }
 
-test('an unparsed stream is compared before the resume where that fits the downtime, else afterwards', () =>
+test('a stream forwarded unchanged is verified before the resume if that fits the downtime limit, else afterwards', () =>
   overTrustedNetwork(async (hosts) => {
     const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
     await start(hosts, [...MACHINE, ...unshared, ...COUNTER]);
@@ -110,7 +110,7 @@ test('an unparsed stream is compared before the resume where that fits the downt
     }
   }));
 
-test('over a slow link a round lasts until its pages are there, so that the move converges', () =>
+test('over a slow link, a pre-copy round waits for its pages to arrive, so the migration converges', () =>
   withHosts(async ({ a, b, watch }) => {
     await a.startGuest('qemu', 'vm', { args: NOISY });
     await watch.ready();
@@ -120,7 +120,7 @@ test('over a slow link a round lasts until its pages are there, so that the move
     assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
   }, 'internet'));
 
-test('what cannot be moved or checked is refused before the destination starts a QEMU', () =>
+test('a VM with an undeclared local disk or with RAM that cannot be verified is refused, and keeps running', () =>
   withHosts(async ({ cluster, a, b, watch }) => {
     const disk = join(cluster.local, 'disk.raw');
     execFileSync('truncate', ['-s', '1M', cluster.host('a').file('disk.raw')]);

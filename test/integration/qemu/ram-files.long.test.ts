@@ -56,7 +56,7 @@ async function arrives(
   return (await b.guests())[0]?.pid ?? 0;
 }
 
-test('two NUMA nodes move directly, and each is allocated ahead at the destination', () =>
+test('a VM with two NUMA nodes takes the direct path, and both nodes are preallocated at the destination', () =>
   withHosts(async (hosts) => {
     // The random data spans both NUMA nodes, whose ids sort in the opposite order to their guest
     // addresses.
@@ -71,7 +71,7 @@ test('two NUMA nodes move directly, and each is allocated ahead at the destinati
     assert.deepEqual([sharedFiles(pid).length, filledBytes(pid)], [2, 64 * MIB]);
   }));
 
-test('a node that is allocated ahead does not fill the holes of the other', () =>
+test("preallocating one NUMA node at the destination leaves the other node's RAM sparse", () =>
   withHosts(async ({ a, b }) => {
     const nodes = ['low,size=24M,prealloc=on', 'high,size=40M'].flatMap((node) => [
       ...['-object', `memory-backend-memfd,share=on,id=${node}`],
@@ -85,7 +85,7 @@ test('a node that is allocated ahead does not fill the holes of the other', () =
     assert.ok(filled >= 24 * MIB && filled < 48 * MIB, `${filled} bytes of 64 MiB are allocated`);
   }));
 
-test('a strict comparison leaves the holes of a sparse guest alone', () =>
+test("strict verification does not allocate the holes in a VM's sparse RAM", () =>
   withHosts(async (hosts) => {
     await start(hosts, LOUD);
     const filled = filledBytes(await arrives(hosts));
@@ -93,7 +93,7 @@ test('a strict comparison leaves the holes of a sparse guest alone', () =>
   }));
 
 test(
-  'a guest on huge pages moves directly, onto huge pages',
+  'a VM on huge pages takes the direct path, and has huge pages at the destination',
   { skip: !hasPool && 'this host has no 64 free huge pages of 2 MiB' },
   () =>
     withHosts(async (hosts) => {
@@ -103,7 +103,7 @@ test(
     }),
 );
 
-test('a RAM file that is replaced, before its move and during it, leaves the guest its own memory', (t) =>
+test("replacing the file at a RAM file's path, before and during a migration, does not change the migrated memory", (t) =>
   withHosts(async (hosts) => {
     const file = `/dev/shm/dwcp-test-replaced-${process.pid}`;
     t.after(() => rmSync(file, { force: true }));
@@ -119,18 +119,21 @@ test('a RAM file that is replaced, before its move and during it, leaves the gue
     await arrives(hosts, moving);
   }));
 
-test('RAM in a folder moves directly, and gives its room back', { skip: needsRoot }, (t) =>
-  withHosts(async (hosts) => {
-    const folder = smallTmpfs(t, 96 * MIB);
-    await start(hosts, backedBy(`memory-backend-file,mem-path=${folder}`));
-    const isEmpty = (): boolean => statfsSync(folder).bfree === statfsSync(folder).blocks;
-    assert.ok(!isEmpty());
-    await arrives(hosts);
-    await until(isEmpty, 'the file is gone');
-  }),
+test(
+  'a VM whose mem-path is a directory takes the direct path, and its space at the source is freed',
+  { skip: needsRoot },
+  (t) =>
+    withHosts(async (hosts) => {
+      const folder = smallTmpfs(t, 96 * MIB);
+      await start(hosts, backedBy(`memory-backend-file,mem-path=${folder}`));
+      const isEmpty = (): boolean => statfsSync(folder).bfree === statfsSync(folder).blocks;
+      assert.ok(!isEmpty());
+      await arrives(hosts);
+      await until(isEmpty, 'the file is gone');
+    }),
 );
 
-test('a guest leaves a tmpfs that is full', { skip: needsRoot }, (t) =>
+test('a VM migrates away from a source whose RAM tmpfs is full', { skip: needsRoot }, (t) =>
   withHosts(async (hosts) => {
     const folder = smallTmpfs(t, 32 * MIB);
     await start(hosts, backedBy(`memory-backend-file,mem-path=${join(folder, 'ram')}`));
@@ -141,18 +144,21 @@ test('a guest leaves a tmpfs that is full', { skip: needsRoot }, (t) =>
   }),
 );
 
-test("a destination QEMU's tmpfs that fills up fails the move by name", { skip: needsRoot }, (t) =>
-  withHosts(async (hosts) => {
-    const { a, b, watch } = hosts;
-    const backend = `memory-backend-file,mem-path=${smallTmpfs(t, 24 * MIB)}`;
-    // A memory backend that is not guest RAM makes the destination QEMU keep the source's paths.
-    const spare = ['-object', `${backend},id=spare,size=1M,share=on`];
-    await start(hosts, [...backedBy(backend), ...spare]);
-    await countsOn(watch, 2);
-    const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
-    await assert.rejects(moving, /destination QEMU was truncated, or its file system is full/);
-    await countsOn(watch, 10);
-    const isHome = async () => `${await states(a)}/${await states(b)}` === 'running/';
-    await until(isHome, 'only the source lists the guest');
-  }),
+test(
+  "a migration fails with that cause if the destination's RAM tmpfs fills up, and the VM stays at the source",
+  { skip: needsRoot },
+  (t) =>
+    withHosts(async (hosts) => {
+      const { a, b, watch } = hosts;
+      const backend = `memory-backend-file,mem-path=${smallTmpfs(t, 24 * MIB)}`;
+      // A memory backend that is not guest RAM makes the destination QEMU keep the source's paths.
+      const spare = ['-object', `${backend},id=spare,size=1M,share=on`];
+      await start(hosts, [...backedBy(backend), ...spare]);
+      await countsOn(watch, 2);
+      const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
+      await assert.rejects(moving, /destination QEMU was truncated, or its file system is full/);
+      await countsOn(watch, 10);
+      const isHome = async () => `${await states(a)}/${await states(b)}` === 'running/';
+      await until(isHome, 'only the source lists the guest');
+    }),
 );

@@ -7,7 +7,7 @@ import { CACHED_DISK, countsOn, qemu, startByHand, WITH_CACHED_DISK, withHosts }
 const MIB = 2 ** 20;
 const sharedDisks = [CACHED_DISK];
 
-test('the destination reads memory from a shared disk on both data paths', () =>
+test('the destination reads pages that match a shared disk from that disk instead of the link, on both data paths', () =>
   withHosts(async ({ cluster, a, b, watch }) => {
     const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
     const args = WITH_CACHED_DISK.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial'));
@@ -33,7 +33,7 @@ test('the destination reads memory from a shared disk on both data paths', () =>
     assert.ok(allReferencedBytes > 8 * MIB, `${allReferencedBytes} bytes came from the disk`);
   }, 'internet'));
 
-test('with migrations.diskReferences off, no disk is read', async (t) => {
+test('with migrations.diskReferences off, no disk is indexed and all pages cross the link', async (t) => {
   const link = { mode: 'internet', chunkBytes: 2 ** 16 } as const;
   const settings = { qemu, link, migrations: { diskReferences: false } };
   const cluster = await startSeparateCluster({ settings });

@@ -90,7 +90,7 @@ async function cpuOn(host: Host): Promise<readonly unknown[]> {
   return values;
 }
 
-test('a host that lacks CPU features is refused by name, and the first plan avoids it', async () => {
+test('a migration to a host that lacks CPU features is refused with their names, and an evacuation plan avoids that host', async () => {
   await start('a', ['-cpu', 'max']);
   const { moves } = await client('c').proposePlan({ type: 'evacuate', subject: 'a' });
   assert.deepEqual(
@@ -101,7 +101,7 @@ test('a host that lacks CPU features is refused by name, and the first plan avoi
   await isRefused({ to: 'b' }, 'ERR_DWCP_INCOMPATIBLE', /lacks CPU features .*: adx, erms$/);
 });
 
-test('a guest keeps its CPU on better hosts, and so can come back', async () => {
+test('a VM keeps its CPU features on hosts that have more, so it can migrate back', async () => {
   await start('b', ['-cpu', 'max', '-smp', '2']);
   const cpu = await cpuOn('b');
   assert.deepEqual(cpu.slice(0, 3), [false, false, 7]);
@@ -117,7 +117,7 @@ test('a guest keeps its CPU on better hosts, and so can come back', async () => 
   }
 });
 
-test("a device that blocks QEMU's migration is named, from the moment it is plugged in", async () => {
+test("a hot-plugged device that blocks QEMU's migration is named in the refusal and in evacuation plans", async () => {
   await start('a', ['-device', 'pcie-root-port,id=p0,chassis=1']);
   assert.equal(await refusalsOf('c'), '');
   await tell(dirOf('a'), 'device_add', { driver: 'nvme', id: 'fast', serial: '1', bus: 'p0' });
@@ -127,7 +127,7 @@ test("a device that blocks QEMU's migration is named, from the moment it is plug
   assert.deepEqual([moves, stays.map(({ conflict }) => conflict)], [[], [['state']]]);
 });
 
-test('firmware of another size is refused', async () => {
+test("a migration is refused if the destination's firmware has a different size", async () => {
   const bios = join(folder, 'replaced.bin');
   copyFileSync(join(folder, 'counter.bin'), bios);
   await start('a', ['-bios', bios]);
@@ -135,7 +135,7 @@ test('firmware of another size is refused', async () => {
   await isRefused({ to: 'c' }, 'ERR_DWCP_INCOMPATIBLE', /pc\.bios .* bytes at the source/);
 });
 
-test('RAM that the stream cannot compare is refused where the options need the stream', async () => {
+test("a VM whose RAM cannot be verified in QEMU's migration stream is refused if post-copy requires that stream", async () => {
   await start('a', [
     ...['-m', '64M,slots=1,maxmem=1G', '-object', 'memory-backend-memfd,id=more,size=64M,share=on'],
     ...['-device', 'pc-dimm,memdev=more'],
@@ -145,7 +145,7 @@ test('RAM that the stream cannot compare is refused where the options need the s
   await isRefused(needsStream, 'ERR_DWCP_UNSUPPORTED', /cannot be read for verification/);
 });
 
-test('a check with disks starts the destination QEMU too, and makes no image', async () => {
+test('a dry run with copied disks starts a destination QEMU, but creates no disk image', async () => {
   const [raw, rom] = [join(folder, 'disk.raw'), join(folder, 'rom.bin')];
   for (const file of [raw, rom]) writeFileSync(file, 'x');
   truncateSync(raw, MIB);

@@ -147,7 +147,7 @@ async function withDisk(name: string): Promise<readonly string[]> {
   return ['-drive', `id=vda,if=virtio,format=qcow2,file=${file}`];
 }
 
-test("the operator's settings arrive with a VM, by either path, running or paused", async () => {
+test("the operator's QEMU migration settings are restored at the destination, on both data paths, running or paused", async () => {
   const settings = await startTuned();
   assert.equal((await migrate('a', { to: 'b' })).memory, 'direct');
   await comesBack('b', settings);
@@ -156,7 +156,7 @@ test("the operator's settings arrive with a VM, by either path, running or pause
   assert.deepEqual([await settingsOn('a'), await statusOf(dirOf('a'))], [settings, 'paused']);
 });
 
-test('a cancelled migration leaves the settings as they were, and announces the VM', async () => {
+test("a cancelled migration restores QEMU's migration settings, and announces the VM by RARP", async () => {
   const settings = await startTuned(NOISY);
   for (const more of [{}, BY_STREAM]) {
     const before = readFileSync(fileOf('a', 'frames')).length;
@@ -177,7 +177,7 @@ test('a cancelled migration leaves the settings as they were, and announces the 
   }
 });
 
-test('a restarted agent restores the settings, at the source and at the destination', async () => {
+test("a restarted agent restores QEMU's migration settings, at the source and at the destination", async () => {
   const settings = await startTuned();
   await migrateThroughDeath('a', 'after put fence');
   await settlesOn('a');
@@ -201,7 +201,7 @@ test('the capabilities that an earlier release left on are turned off after an u
   await comesBack('a', settings);
 });
 
-test('snapshots work after the direct path and after post-copy', async () => {
+test('VM snapshots work after a migration on the direct path and after one by post-copy', async () => {
   // This guest writes faster than the link below carries.
   const bios = join(folder, 'scribbler.bin');
   execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
@@ -217,7 +217,7 @@ test('snapshots work after the direct path and after post-copy', async () => {
   await snapshotsWork('a');
 });
 
-test('snapshots work after a migration with a disk, and the way back sends what loadvm changed', async () => {
+test('VM snapshots work after a migration with a local disk, and migrating back copies the blocks that loadvm changed', async () => {
   await start([...GUEST, ...(await withDisk('local.qcow2'))]);
   const options = { disks: 'copy', maxDowntimeMs: 5_000 } as const;
   await migrateThroughDeath('a', 'after put fence', options);

@@ -123,7 +123,7 @@ for (const [place, parent] of Object.entries({ local, shared })) {
   });
 }
 
-test('a TPM 1.2 migrates, and its swtpm ends with a QEMU that crashes', async () => {
+test('a TPM 1.2 migrates, and its swtpm exits when QEMU crashes', async () => {
   await adopt('old', join(local, 'old'));
   const pcr = await tpm('a', 'old', TPM12.startup, TPM12.extend, TPM12.readPcr);
   await agent('a').checkMove('old', { to: 'b' });
@@ -135,7 +135,7 @@ test('a TPM 1.2 migrates, and its swtpm ends with a QEMU that crashes', async ()
   await until(() => swtpmsOn('b').length === 0, 'the swtpm ends');
 });
 
-test('encrypted state needs a waiting swtpm with a key, which a dry run leaves alone', async () => {
+test('an encrypted TPM state migrates only to an swtpm already started with the key, which a dry run leaves running', async () => {
   writeFileSync(join(shared, 'key'), 'ab'.repeat(16));
   const options = [join(local, 'secret'), '--tpm2', '--key', `file=${shared}/key`] as const;
   await adopt('secret', ...options);
@@ -155,7 +155,7 @@ test('encrypted state needs a waiting swtpm with a key, which a dry run leaves a
   await stop('b', 'secret');
 });
 
-test('a cancelled migration leaves shared state as it was', async () => {
+test('a cancelled migration leaves a shared TPM state unchanged', async () => {
   const directory = join(shared, 'stays');
   await adopt('stays', directory, '--tpm2');
   await tpm('a', 'stays', TPM2.startup, TPM2.defineIndex, TPM2.write('stays'));
@@ -175,7 +175,7 @@ test('a cancelled migration leaves shared state as it was', async () => {
   await stop('a', 'stays');
 });
 
-test('a defined VM gets a new TPM once, and then only its last state', async () => {
+test('a defined VM gets a new TPM at its first start, and later starts only with its latest TPM state', async () => {
   const directory = join(local, 'defined');
   mkdirSync(cluster.host('a').file('defined'));
   const args = machine('defined', `${directory}/socket`);

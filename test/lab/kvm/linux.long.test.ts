@@ -32,7 +32,7 @@ function planned(): Plan {
   return { qemu: { binary, args, env }, kernel, initrd, memoryMib: MEMORY_MIB, migrations };
 }
 
-test(`Linux under KVM with 2 vCPUs, vhost-net and a slow uncached disk migrates directly ${MIGRATIONS} times, and no page differs`, async (t) => {
+test(`Linux under KVM with 2 vCPUs, vhost-net and a slow uncached disk migrates on the direct path ${MIGRATIONS} times, and no page differs`, async (t) => {
   const exchange = mkdtempSync(join(tmpdir(), 'dwcp-kvm-lab-'));
   t.after(() => rmSync(exchange, { recursive: true }));
   await saveNodeKeys(exchange);

@@ -10,7 +10,7 @@ const ignore = (): void => {};
 const card = (type: string, name: string): string =>
   `<interface type='${type}'><source ${type}='${name}'/><model type='e1000'/><rom enabled='no'/></interface>`;
 
-test('a host admits a domain only once it has all that the domain needs', async (t) => {
+test('a host accepts a domain only once it has every network, secret and file that the domain needs', async (t) => {
   await withLibvirtCluster(
     { hosts: ['a', 'b'], qemuConf: { dynamic_ownership: 0 } },
     async (lab) => {
@@ -44,37 +44,46 @@ test('a host admits a domain only once it has all that the domain needs', async 
       await agent.adoptDomain({ name: 'vm', sharedDisks: [lab.shared] });
       const check = () => agent.checkMove('vm', { to: 'b' });
 
-      await t.test('the dry run and the migration name all that is missing', async () => {
-        const message =
-          /^b cannot take "vm" from a: .*network dmz.*secret 1111.*setup.iso.*br7.*10.99.0.1/;
-        const refusal = { code: 'ERR_DWCP_INCOMPATIBLE', message, hint: /--disks auto/ };
-        await assert.rejects(check(), refusal);
-        await assert.rejects(agent.migrate('vm', { to: 'b' }, ignore), refusal);
-      });
+      await t.test(
+        'both the dry run and the migration list everything that the destination lacks',
+        async () => {
+          const message =
+            /^b cannot take "vm" from a: .*network dmz.*secret 1111.*setup.iso.*br7.*10.99.0.1/;
+          const refusal = { code: 'ERR_DWCP_INCOMPATIBLE', message, hint: /--disks auto/ };
+          await assert.rejects(check(), refusal);
+          await assert.rejects(agent.migrate('vm', { to: 'b' }, ignore), refusal);
+        },
+      );
 
-      await t.test('a definition alone is not enough', async () => {
-        await b.sh(define);
-        await assert.rejects(check(), /dmz is not active.*does not have a value/);
-        await b.sh(`${bridge}; ${activate}; ip link delete br8; chmod 600 ${image}`);
-        await assert.rejects(check(), /vm.luks is not writable for QEMU's user.*br8 is missing/);
-        await b.sh(`${bridge}; chmod 666 ${image}`);
-        await agent.checkMove('vm', { to: 'b', disks: 'auto' });
-      });
+      await t.test(
+        'an inactive network, a secret without a value or an unwritable image at the destination is refused',
+        async () => {
+          await b.sh(define);
+          await assert.rejects(check(), /dmz is not active.*does not have a value/);
+          await b.sh(`${bridge}; ${activate}; ip link delete br8; chmod 600 ${image}`);
+          await assert.rejects(check(), /vm.luks is not writable for QEMU's user.*br8 is missing/);
+          await b.sh(`${bridge}; chmod 666 ${image}`);
+          await agent.checkMove('vm', { to: 'b', disks: 'auto' });
+        },
+      );
 
-      await t.test('a cutover notices what the destination has lost', async () => {
-        await b.sh(`truncate -s 1M ${DISC}`);
-        const { migrationId } = await agent.hold('vm', { to: 'b' }, ignore);
-        const cutover = () => agent.cutover(migrationId, ignore);
-        await b.sh(
-          `mv ${DISC} ${DISC}.old; cp ${DISC}.old ${DISC}; ip link delete br7; ip link add br7 up type bridge`,
-        );
-        await assert.rejects(cutover(), /setup.iso was replaced.*vnet0 is no longer on br7/);
-        await b.sh(`mv ${DISC}.old ${DISC}; ip link set vnet0 master br7`);
-        await cutover();
-        await lab.countsOn('b', 'vm');
-      });
+      await t.test(
+        'a cutover is refused if a file or bridge at the destination was replaced while the migration was held',
+        async () => {
+          await b.sh(`truncate -s 1M ${DISC}`);
+          const { migrationId } = await agent.hold('vm', { to: 'b' }, ignore);
+          const cutover = () => agent.cutover(migrationId, ignore);
+          await b.sh(
+            `mv ${DISC} ${DISC}.old; cp ${DISC}.old ${DISC}; ip link delete br7; ip link add br7 up type bridge`,
+          );
+          await assert.rejects(cutover(), /setup.iso was replaced.*vnet0 is no longer on br7/);
+          await b.sh(`mv ${DISC}.old ${DISC}; ip link set vnet0 master br7`);
+          await cutover();
+          await lab.countsOn('b', 'vm');
+        },
+      );
 
-      await t.test('a start passes over an unfit host', async () => {
+      await t.test('starting a domain skips a host that lacks its bridge', async () => {
         await agent.stopVm('vm', true);
         await a.sh('ip link delete br7');
         await assert.rejects(

@@ -22,7 +22,7 @@ test('domains migrate under AppArmor, and stay confined', async (t) => {
     await lab.dwcp('a', 'vm', 'adopt', '--libvirt', '--all', '--shared-disk', lab.shared);
 
     await t.test(
-      "a domain with a copied disk takes QEMU's stream, and then the direct path",
+      "a domain with a copied disk migrates through QEMU's migration stream, and back on the direct path",
       async () => {
         assert.doesNotMatch(await migrate('web', 'a', 'b'), /over the direct path/);
         await keepsWriting(lab.host('b'), IMAGE);
@@ -31,13 +31,16 @@ test('domains migrate under AppArmor, and stay confined', async (t) => {
       },
     );
 
-    await t.test('the hook of a confined libvirtd protects the shared image', async () => {
-      const owner = () => a.run('stat', '-c', '%U %z', data);
-      const before = await owner();
-      await a.virsh('destroy', 'web');
-      assert.equal(await owner(), before);
-      assert.match(before, /^libvirt-qemu /);
-    });
+    await t.test(
+      'under a confined libvirtd, the hook keeps the owner of a shared image when the domain stops',
+      async () => {
+        const owner = () => a.run('stat', '-c', '%U %z', data);
+        const before = await owner();
+        await a.virsh('destroy', 'web');
+        assert.equal(await owner(), before);
+        assert.match(before, /^libvirt-qemu /);
+      },
+    );
 
     const launch = async (name: string) => {
       const xml = `<domain type='qemu'><name>${name}</name><memory unit='MiB'>32</memory><os><type>hvm</type></os></domain>`;
@@ -46,19 +49,27 @@ test('domains migrate under AppArmor, and stay confined', async (t) => {
       await lab.dwcp('a', 'vm', 'adopt', '--libvirt', name);
     };
 
-    await t.test('a name of 63 bytes with spaces needs no rule', async () => {
-      const name = 'web server #1 '.padEnd(63, 'x');
-      await launch(name);
-      await migrate(name, 'a', 'b');
-    });
+    await t.test(
+      'a domain with a 63-byte name that contains spaces migrates without an extra AppArmor rule',
+      async () => {
+        const name = 'web server #1 '.padEnd(63, 'x');
+        await launch(name);
+        await migrate(name, 'a', 'b');
+      },
+    );
 
-    await t.test("a longer name migrates after the doctor's fix", async () => {
-      const name = 'x'.repeat(100);
-      await launch(name);
-      await assert.rejects(migrate(name, 'a', 'b'), /Permission denied/);
-      const report = await lab.dwcp('a', 'doctor', '--libvirt');
-      await lab.host('b').sh(/confinement .*\n *-> (.*)/.exec(report)?.[1] ?? assert.fail(report));
-      await migrate(name, 'a', 'b');
-    });
+    await t.test(
+      'a domain with a 100-byte name migrates only after the fix that dwcp doctor suggests',
+      async () => {
+        const name = 'x'.repeat(100);
+        await launch(name);
+        await assert.rejects(migrate(name, 'a', 'b'), /Permission denied/);
+        const report = await lab.dwcp('a', 'doctor', '--libvirt');
+        await lab
+          .host('b')
+          .sh(/confinement .*\n *-> (.*)/.exec(report)?.[1] ?? assert.fail(report));
+        await migrate(name, 'a', 'b');
+      },
+    );
   });
 });

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { libvirtBench } from '../../../bench/libvirt/bench.ts';
 import { libvirtDomainsBench } from '../../../bench/libvirt/domains-bench.ts';
 
-test('bench libvirt moves a VM with and without relays, and compares the two', async (t) => {
+test('bench libvirt migrates a VM with and without relays, and reports the ratio', async (t) => {
   const { results } = await libvirtBench.run({
     quick: true,
     onProgress: (line) => t.diagnostic(line),
@@ -14,7 +14,7 @@ test('bench libvirt moves a VM with and without relays, and compares the two', a
   );
 });
 
-test('bench libvirt-domains moves one domain with dwcp and with virsh', async (t) => {
+test('bench libvirt-domains migrates a domain with dwcp and with virsh, and reports the ratio', async (t) => {
   const { results } = await libvirtDomainsBench.run({
     quick: true,
     onProgress: (line) => t.diagnostic(line),

@@ -17,7 +17,7 @@ async function leavesRamOut(host: LabHost): Promise<boolean> {
   return all.some(({ capability, state }) => capability === 'x-ignore-shared' && state);
 }
 
-test('a domain gains shared RAM, migrates directly, and never keeps x-ignore-shared', async () => {
+test('a domain gets shared RAM, then takes the direct path, and x-ignore-shared is off after every outcome', async () => {
   await withLibvirtCluster({}, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const migrate = (from: string, options: MigrateOptions) =>

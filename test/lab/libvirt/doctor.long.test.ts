@@ -12,7 +12,7 @@ const EVERYDAY_DEVICES = `<serial type='pty'/><console type='pty'><target type='
   <disk type='file' device='cdrom'><target dev='sda' bus='sata'/></disk><sound model='ich9'/>
   <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng><watchdog model='i6300esb'/>`;
 
-test('a destination accepts everyday devices but no foreign path, and the doctor finds each fault', async () => {
+test('a destination accepts common devices but not a path outside its allow-list, and dwcp doctor detects libvirt faults', async () => {
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const host = lab.host('a');
     const devices = `<serial type='file'><source path='/var/lib/libvirt/elsewhere'/></serial>`;

@@ -4,13 +4,18 @@ import { test } from 'node:test';
 import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../util/until.ts';
 
-test('everyday domains migrate', async (t) => {
+test('domains with common libvirt features', async (t) => {
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
-    await t.test('with their snapshots and checkpoints', () => withSnapshots(lab));
-    await t.test('with a copied pool volume, under a name that libvirt escapes', () =>
+    await t.test(
+      'a domain keeps its snapshots and checkpoints through cancelled and completed migrations',
+      () => withSnapshots(lab),
+    );
+    await t.test('a domain whose name libvirt escapes migrates with a copied pool volume', () =>
       withVolume(lab),
     );
-    await t.test('and do not start beside a clone on their disk', () => withClone(lab));
+    await t.test('a domain does not start while a clone on another host writes to its disk', () =>
+      withClone(lab),
+    );
   });
 });
 

@@ -62,7 +62,7 @@ async function followDoctor(host: LabHost, name: string, complaint: RegExp): Pro
   assert.equal((await look()).status, 'ok');
 }
 
-test('every kind of VM shuts down cleanly before its host, and fencing waits', async () => {
+test('every kind of VM shuts down cleanly before its host, and a host that announced a reboot is not fenced at once', async () => {
   const settings = { fencing: { command: FENCING_COMMAND, afterMs: 1_000 } };
   await withLibvirtCluster({ settings }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
@@ -107,7 +107,7 @@ test('every kind of VM shuts down cleanly before its host, and fencing waits', a
   });
 });
 
-test('VMs migrate where that was chosen, and shut down without an agent or a quorum', async () => {
+test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, or shut down without an agent or quorum', async () => {
   await withLibvirtCluster({ settings: { shutdown: { vms: 'migrate' } } }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await startDefined(a, 'pinned');
@@ -132,7 +132,7 @@ test('VMs migrate where that was chosen, and shut down without an agent or a quo
   });
 });
 
-test('no VM starts or arrives below a mount that is down, and the fixes of doctor work', async () => {
+test('no VM starts on or migrates to a host whose storage is not mounted, and the fixes of dwcp doctor work', async () => {
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const gate = `${SHARED}/storage-is-up`;
@@ -201,7 +201,7 @@ test('no VM starts or arrives below a mount that is down, and the fixes of docto
   });
 });
 
-test('all hosts of Debian 12 go down at once, amid a migration and a broken configuration', async () => {
+test('VMs shut down cleanly when all Debian 12 hosts reboot at once, despite a migration and a broken configuration', async () => {
   await withLibvirtCluster(
     { release: 12, settings: { shutdown: { timeoutMs: 20_000 } } },
     async (lab) => {

@@ -10,21 +10,24 @@ const atSource = (part: 'agent' | 'libvirtd', step: string): Fault => {
   return { victim: { side: 'source', part }, witness: 'source', step, delayMs: 0 };
 };
 
-test('domains migrate with their disks under faults', async (t) => {
+test('domains migrate with their disks while agents and libvirtd are killed', async (t) => {
   await withCampaign(async (campaign) => {
     const { lab } = campaign;
     await t.test(
-      'a domain runs once, with all its writes, if its agent dies before the freeze',
+      'a domain runs on exactly one host, with all its writes, if the source agent dies before the freeze',
       async () => {
         // The restarted agent goes on with the migration, unless the destination has given up.
         await campaign.strike(STREAM, atSource('agent', 'after stopAndCopy'));
       },
     );
 
-    await t.test('a frozen source does not run again when its libvirtd restarts', async () => {
-      const { result } = await campaign.strike(DIRECT, atSource('libvirtd', 'after put fence'));
-      assert.equal(result, 'moved');
-    });
+    await t.test(
+      'a source domain that is frozen for switchover does not resume when its libvirtd restarts',
+      async () => {
+        const { result } = await campaign.strike(DIRECT, atSource('libvirtd', 'after put fence'));
+        assert.equal(result, 'moved');
+      },
+    );
 
     await t.test('an overlay migrates to another path, without its backing file', async () => {
       const plan = { ...STREAM, name: 'overlay' };

@@ -13,7 +13,7 @@ import {
 } from '../../../bench/libvirt/cluster/virt-install.ts';
 import { until } from '../../util/until.ts';
 
-test('the lab injects its faults, and its guest notices a second copy and a bad disk', async () => {
+test('the libvirt lab can kill daemons, cut links and power off hosts, and its guest detects a second copy and a bad disk', async () => {
   await withLibvirtCluster({ hosts: ['a', 'b'], dwcp: 'checkout' }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const plan = { name: 'vm1', disk: { on: 'local', workBytes: 16 * 4096 } } as const;
@@ -45,7 +45,7 @@ test('the lab injects its faults, and its guest notices a second copy and a bad 
   });
 });
 
-test("virt-install's guest counts a clean shutdown, and notices a second copy", async () => {
+test('the test guest made by virt-install records a clean shutdown, and detects a second writer on its disk', async () => {
   await withLibvirtCluster({ hosts: ['a', 'b'], dwcp: 'none' }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const image = `${lab.shared}/web.qcow2`;
@@ -62,7 +62,7 @@ test("virt-install's guest counts a clean shutdown, and notices a second copy", 
   });
 });
 
-test('a lab whose program is killed leaves no process and no file', async () => {
+test('the libvirt lab removes its hosts and files when the program that started it is killed', async () => {
   const module = new URL('../../../bench/libvirt/cluster/lab.js', import.meta.url);
   const program = `
     const { LibvirtCluster } = await import('${module}');

@@ -19,7 +19,7 @@ test('lintian reports no error and no warning', async () => {
   assert.equal(status, 0, error?.message ?? stdout);
 });
 
-test('the package of 5b17db69 is upgraded host by host under running domains', async (t) => {
+test('the package built from commit 5b17db69 is upgraded host by host while domains keep running and migrating', async (t) => {
   const program = releaseProgram('5b17db69');
   if (typeof program !== 'string') return t.skip(program.whyNot);
   const script = join(program, '../../scripts/package.mjs');
@@ -49,19 +49,22 @@ test('the package of 5b17db69 is upgraded host by host under running domains', a
   });
 });
 
-test('no removal of the package strands a domain silently', (t) =>
+test('removing the package never leaves a domain unable to start without saying so', (t) =>
   withLibvirtCluster({}, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await Promise.all([adopt(a, 'web', WEB), adopt(b, 'db', DB)]);
 
-    await t.test('a refusal leaves the agent running', async () => {
-      const agent = await agentPid(a);
-      assert.match(await refusal(a), /dwcp vm release web/);
-      assert.equal(await agentPid(a), agent);
-    });
+    await t.test(
+      'a purge is refused on a host with a managed domain, and the agent keeps running',
+      async () => {
+        const agent = await agentPid(a);
+        assert.match(await refusal(a), /dwcp vm release web/);
+        assert.equal(await agentPid(a), agent);
+      },
+    );
 
     await t.test(
-      'a host without VMs keeps its hook, and returns when it is installed again',
+      'removing the package from a host without VMs keeps the hook, and the host rejoins when it is reinstalled',
       async () => {
         assert.match(await apt(c, 'remove'), /dwcp group remove c.*hook stays/s);
         assert.equal(await agentPid(c), '0');
@@ -71,26 +74,29 @@ test('no removal of the package strands a domain silently', (t) =>
       },
     );
 
-    await t.test('a host that the quorum needs is refused', async () => {
+    await t.test('a purge is refused on a host that the quorum depends on', async () => {
       await a.sh('systemctl stop dwcp');
       await lab.settled(['b', 'c']);
       assert.match(await refusal(c), /has no quorum/);
     });
 
-    await t.test('with a stopped agent, the advice gives libvirt its domain back', async () => {
-      const qemu = a.qemuPid('web');
-      await follow(a, await refusal(a));
-      a.write('/var/lib/dwcp/a/disks/old/root.img', 'data');
-      assert.match(await apt(a, 'purge'), /moved the cluster's CA.*kept \/var\/lib\/dwcp/s);
-      assert.equal(a.qemuPid('web'), qemu);
-      assert.equal(await leftovers(a), `${HOOK}\n/var/lib/dwcp/a/disks/old/root.img`);
-      assert.match(await a.sh('tar -tf /var/backups/dwcp-ca-*.tar'), /ca\.key\.pem/);
-      assert.equal(await a.virsh('list', '--autostart', '--name'), 'web');
-      await a.sh('virsh destroy web; virsh start web');
-    });
+    await t.test(
+      'with the agent stopped, the commands in the refusal return the domain to libvirt and allow the purge',
+      async () => {
+        const qemu = a.qemuPid('web');
+        await follow(a, await refusal(a));
+        a.write('/var/lib/dwcp/a/disks/old/root.img', 'data');
+        assert.match(await apt(a, 'purge'), /moved the cluster's CA.*kept \/var\/lib\/dwcp/s);
+        assert.equal(a.qemuPid('web'), qemu);
+        assert.equal(await leftovers(a), `${HOOK}\n/var/lib/dwcp/a/disks/old/root.img`);
+        assert.match(await a.sh('tar -tf /var/backups/dwcp-ca-*.tar'), /ca\.key\.pem/);
+        assert.equal(await a.virsh('list', '--autostart', '--name'), 'web');
+        await a.sh('virsh destroy web; virsh start web');
+      },
+    );
 
     await t.test(
-      'after a forced purge, a domain starts only once the advice was followed',
+      'after a forced purge, a domain starts only once the printed commands have been run',
       async () => {
         await c.powerOff();
         assert.match(await refusal(b), /DWCP_FORCE_REMOVE=1/);
@@ -107,7 +113,7 @@ test('no removal of the package strands a domain silently', (t) =>
     );
 
     await t.test(
-      'a purged host can begin again, and its last release takes the hook away',
+      'a purged host can create a new cluster, and releasing its last domain lets a purge remove the hook',
       async () => {
         await b.install();
         await b.sh('dwcp init; dwcp vm adopt --libvirt db');

@@ -6,7 +6,7 @@ import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 
 const MIB = 2 ** 20;
 
-test("the destination reads a domain's memory from its shared disk, on both data paths", (t) =>
+test("the destination reads a domain's pages that match its shared disk from that disk, on both data paths", (t) =>
   withLibvirtCluster({ dwcp: 'checkout' }, async (lab) => {
     const disk = { on: 'shared', sizeBytes: 32 * MIB } as const;
     const plan = { name: 'vm', memoryBytes: 32 * MIB, fillPercent: 5, disk };

@@ -13,7 +13,9 @@ const RESTORE = 'cp -a /root/dwcp /etc';
 const REINSTALL = 'dpkg -i /root/dwcp.deb 2>&1';
 
 const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
-  async 'a permanent fault fails the start once, with its cause as an error'(host) {
+  async 'a permanent fault fails the service without a restart loop, and the cause is logged as an error'(
+    host,
+  ) {
     const faults = [
       [MISTYPE, /fencng/],
       ['rm /etc/dwcp/a.key.pem', /a\.key\.pem/],
@@ -30,7 +32,7 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
     await host.sh('systemctl restart dwcp; dwcp status');
   },
 
-  async 'an address that comes late, and a crash, restart the agent'(host) {
+  async 'systemd restarts the agent until its listen address exists, and after a crash'(host) {
     await host.sh(`sed -i s/127.0.0.1:7003/192.0.2.1:7003/ ${CONFIG}`);
     await assert.rejects(host.sh('systemctl restart dwcp'));
     await host.sh('ip address add 192.0.2.1 dev lo');
@@ -41,7 +43,7 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
     await until(async () => (await property(host, 'MainPID')) !== crashed && (await isActive()));
   },
 
-  async "each of the doctor's fixes works"(host) {
+  async 'the fixes of dwcp doctor repair a stopped, disabled, masked or outdated unit'(host) {
     const faults = [
       'systemctl stop dwcp',
       'systemctl disable dwcp',
@@ -55,7 +57,7 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
     }
   },
 
-  async 'the journal names the VM, and a QEMU cannot notify systemd'(host) {
+  async 'journal entries name their VM, and QEMU does not inherit NOTIFY_SOCKET'(host) {
     await virtInstall(host, 'web', `${LOCAL_IMAGES}/web.qcow2`);
     await host.sh('dwcp vm adopt --libvirt web');
     await assert.rejects(host.sh('dwcp migrate web --to nowhere'));
@@ -70,7 +72,9 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
     );
   },
 
-  async 'an upgrade respects policy-rc.d, a broken configuration and a stopped agent'(host) {
+  async 'an upgrade does not restart the agent if policy-rc.d forbids it, its configuration is broken or it is stopped'(
+    host,
+  ) {
     const agent = await property(host, 'MainPID');
     host.write('/usr/sbin/policy-rc.d', '#!/bin/sh\nexit 101\n', 0o755);
     await host.sh(`${REINSTALL}; rm /usr/sbin/policy-rc.d`);
@@ -80,7 +84,9 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
     assert.equal(await property(host, 'ActiveState'), 'inactive');
   },
 
-  async 'without a running systemd, the package is still guarded, purged and installed'(host) {
+  async 'without a running systemd, a purge is still refused while VMs exist, and a forced purge and an install work'(
+    host,
+  ) {
     const offline = (script: string): Promise<string> =>
       host.run('unshare', '--mount', 'sh', '-ec', `mount -t tmpfs none /run/systemd; ${script}`);
     await assert.rejects(offline('dpkg --purge dwcp'), /on this host: bare, web/);
@@ -90,7 +96,7 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
 };
 
 for (const release of [13, 12] as const) {
-  test(`the service on Debian ${release}`, (t) =>
+  test(`the agent's systemd service on Debian ${release}`, (t) =>
     withLibvirtCluster({ hosts: ['a'], release }, async (lab) => {
       await lab.host('a').sh('cp -a /etc/dwcp /root');
       for (const [name, check] of Object.entries(CHECKS)) {

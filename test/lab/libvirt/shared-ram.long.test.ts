@@ -9,7 +9,7 @@ import { until } from '../../util/until.ts';
 const RAM = '/var/lib/libvirt/qemu/ram';
 const VMS = ['one', 'two'];
 
-test('stock domains arrive with shared RAM', async (t) => {
+test('unmodified domains get shared RAM when they migrate', async (t) => {
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const image = (vm: string): string => `${lab.shared}/${vm}.qcow2`;
@@ -30,57 +30,75 @@ test('stock domains arrive with shared RAM', async (t) => {
     for (const vm of VMS) await virtInstall(a, vm, image(vm));
     await lab.dwcp('a', 'vm', 'adopt', '--libvirt', '--all', '--shared-disk', lab.shared);
 
-    await t.test('as far as the tmpfs has room, also when they arrive together', async () => {
-      await b.sh(`mount -o remount,size=200M ${RAM}`);
-      const receipts = await Promise.all(VMS.map((vm) => migrate('a', vm, { to: 'b' })));
-      const notes = receipts.flatMap((receipt) => receipt.notes).sort();
-      assert.match(notes.join(), /gets no shared RAM.*tmpfs has.*gets shared RAM/);
-      assert.equal(await files('b'), 'root 600');
-      await assert.rejects(
-        b.sh(`setpriv --reuid libvirt-qemu head -c 1 ${RAM}/*/pc.ram`),
-        /denied/,
-      );
-    });
+    await t.test(
+      'of two domains that arrive together, only the one that fits in the tmpfs gets shared RAM',
+      async () => {
+        await b.sh(`mount -o remount,size=200M ${RAM}`);
+        const receipts = await Promise.all(VMS.map((vm) => migrate('a', vm, { to: 'b' })));
+        const notes = receipts.flatMap((receipt) => receipt.notes).sort();
+        assert.match(notes.join(), /gets no shared RAM.*tmpfs has.*gets shared RAM/);
+        assert.equal(await files('b'), 'root 600');
+        await assert.rejects(
+          b.sh(`setpriv --reuid libvirt-qemu head -c 1 ${RAM}/*/pc.ram`),
+          /denied/,
+        );
+      },
+    );
 
-    await t.test('in an evacuation, which leaves no file behind', async () => {
-      await lab.dwcp('b', 'evacuate', 'b');
-      assert.equal(await files('a'), 'root 600\nroot 600');
-      await emptied('b');
-    });
+    await t.test(
+      'an evacuation gives domains shared RAM, and leaves no RAM file at the source',
+      async () => {
+        await lab.dwcp('b', 'evacuate', 'b');
+        assert.equal(await files('a'), 'root 600\nroot 600');
+        await emptied('b');
+      },
+    );
 
-    await t.test('and give it back without room, as the dry run says', async () => {
-      const { migrationId } = await lab.client('a').hold('one', { to: 'b' }, () => {});
-      const check = await lab.client('a').checkMove('two', { to: 'b' });
-      await assert.rejects(lab.client('a').checkMove('two', { to: 'b', hold: true }), /tmpfs has/);
-      const { memory, memoryReason, notes } = await migrate('a', 'two', { to: 'b' });
-      assert.equal(memory, 'stream');
-      assert.deepEqual(
-        [check.memory, check.memoryReason, check.notes],
-        [memory, memoryReason, notes],
-      );
-      await lab.client('a').cancel(migrationId);
-      await emptied('b');
-    });
+    await t.test(
+      "a domain goes back to private RAM if the destination's tmpfs lacks space, as the dry run predicts",
+      async () => {
+        const { migrationId } = await lab.client('a').hold('one', { to: 'b' }, () => {});
+        const check = await lab.client('a').checkMove('two', { to: 'b' });
+        await assert.rejects(
+          lab.client('a').checkMove('two', { to: 'b', hold: true }),
+          /tmpfs has/,
+        );
+        const { memory, memoryReason, notes } = await migrate('a', 'two', { to: 'b' });
+        assert.equal(memory, 'stream');
+        assert.deepEqual(
+          [check.memory, check.memoryReason, check.notes],
+          [memory, memoryReason, notes],
+        );
+        await lab.client('a').cancel(migrationId);
+        await emptied('b');
+      },
+    );
 
-    await t.test('unless the operator says no', async () => {
+    await t.test('a domain migrated with --no-shared-ram gets no shared RAM', async () => {
       const result = await lab.dwcp('b', 'migrate', 'two', '--to', 'a', '--no-shared-ram');
       assert.match(result, /gets no shared RAM.*--no-shared-ram/);
       assert.equal(await files('a'), 'root 600');
     });
 
-    await t.test('which only root can read after a restore too', async () => {
-      await a.virsh('managedsave', 'one');
-      await emptied('a');
-      await a.virsh('start', 'one');
-      await until(async () => (await files('a')) === 'root 600', 'the new file is restricted');
-      await keepsWriting(a, image('one'));
-    });
+    await t.test(
+      'the RAM file is readable only by root after a restore from managedsave, too',
+      async () => {
+        await a.virsh('managedsave', 'one');
+        await emptied('a');
+        await a.virsh('start', 'one');
+        await until(async () => (await files('a')) === 'root 600', 'the new file is restricted');
+        await keepsWriting(a, image('one'));
+      },
+    );
 
-    await t.test('which goes with a QEMU that is killed, even while libvirtd is down', async () => {
-      await a.killDaemon();
-      await a.kill(/ -name guest=one,/);
-      await a.startDaemon();
-      await emptied('a');
-    });
+    await t.test(
+      'the RAM file of a QEMU that is killed while libvirtd is down is removed',
+      async () => {
+        await a.killDaemon();
+        await a.kill(/ -name guest=one,/);
+        await a.startDaemon();
+        await emptied('a');
+      },
+    );
   });
 });

@@ -67,7 +67,7 @@ function migrate(name: string, from: string, to: string) {
   return lab.client(from).migrate(name, { to }, () => {});
 }
 
-test("Ceph's lock moves with a domain, on both data paths", async (t) => {
+test("Ceph's exclusive lock passes to the destination without a long stall or blocklisting, on both data paths", async (t) => {
   const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
   await launch({ name: 'alone' }, await cephImage(c, 'alone'));
   const byVirsh = () => a.virsh('migrate', '--live', 'alone', b.uri, `tcp://${b.address}`);
@@ -99,7 +99,7 @@ test("a Ceph image has the same identity every time, with its cluster's fsid", a
   assert.equal(answers, `${await c.run('ceph-conf', 'fsid')}:1:${id}`);
 });
 
-test('a domain does not start on another image that has the name of its own', async () => {
+test('a domain does not start if its Ceph image was replaced by another of the same name', async () => {
   const c = lab.host('c');
   await launch({ name: 'db' }, await cephImage(c, 'db'));
   await adopt('db');

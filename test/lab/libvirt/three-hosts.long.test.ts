@@ -15,7 +15,7 @@ async function hostsShowing(lab: LibvirtCluster, domain: string): Promise<string
   return on.flatMap(({ name }, at) => (lists[at]?.split('\n').includes(domain) ? name : [])).join();
 }
 
-test('domains are adopted, evacuated, kept from a second start, and fail over', async () => {
+test('on three hosts, domains are adopted, evacuated, prevented from starting twice, and failed over', async () => {
   const settings = { fencing: { command: FENCING_COMMAND, afterMs: 10_000 } };
   await withLibvirtCluster({ settings }, async (lab) => {
     const a = lab.host('a');

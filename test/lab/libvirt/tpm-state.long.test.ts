@@ -9,7 +9,7 @@ import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
 import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { until } from '../../util/until.ts';
 
-test('no migration deletes a TPM state, however it ends', async () => {
+test('a TPM state is not deleted by a completed, cancelled or refused migration', async () => {
   await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     await lab.launch('a', { name: 'vm1', tpm: true });

@@ -27,7 +27,7 @@ test("a local disk is copied to an image that QEMU's user can open", async () =>
   assert.equal(await adoptAndMigrate('local'), 1);
 });
 
-test('a disk that is proven shared stays in place, and fails over past a host with a copy', async () => {
+test('a disk proven to be shared is not copied, and failover skips a host that has only a copy of it', async () => {
   assert.equal(await adoptAndMigrate('shared'), 0);
   await until(async () => {
     const domains = await lab.client('a').definedVms();

@@ -97,7 +97,7 @@ test('a VM on NFS migrates there and back, and its disk is proven to be the same
   }
 });
 
-test('it fails over from a host that lost its network while it held the lock', async (t) => {
+test("a VM on NFS fails over from a host that lost its network while holding the disk's lock", async (t) => {
   await settled(cluster);
   await killProcesses('a', () => ip([`link set ${cluster.host('a').port} down`]));
   fs.writeFileSync(join(tmpdir(), 'a-is-off'), '');

@@ -16,7 +16,7 @@ const WANTED = ['--transport', 'rdma', '--require-transport', '--size', '16MiB']
 /** A dirty rate and an election timeout that suit a slow, emulated machine. */
 const PACE = ['--dirty-rate', '64KiB/s', '--election-ms', '5000'];
 
-test('the demo moves a live guest over RDMA, and every page of it is verified', {
+test('the demo migrates a running VM over RDMA, and every page is verified', {
   timeout: LIMIT_SEC * 1500,
 }, async () => {
   const command = ['node', 'bin/dwcp.js', 'demo', ...WANTED, ...PACE, '--json'];

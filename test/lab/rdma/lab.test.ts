@@ -55,7 +55,7 @@ async function assertNothingLeft(lab: RunningLab): Promise<void> {
 }
 
 describe('the RDMA lab', () => {
-  it('gives back output, status and files, and nothing else that its command wrote', {
+  it("returns a command's output, exit status and exchange files, and discards its other writes", {
     timeout,
   }, async () => {
     const trace = join(checkout, `build/lab-trace-${process.pid}`);
@@ -69,7 +69,7 @@ describe('the RDMA lab', () => {
     await assertNothingLeft(lab);
   });
 
-  it('ends a command that does not end, with 124', { timeout }, async () => {
+  it('kills a command that exceeds the time limit, and exits with 124', { timeout }, async () => {
     const lab = startLab(2, 'echo begun; sleep 86400');
     assert.equal(await lab.status, 124, lab.said.stderr);
     // The limit may run out before a stalled guest has started its shell.
@@ -95,7 +95,7 @@ describe('the RDMA lab', () => {
     await assertNothingLeft(lab);
   });
 
-  it('tells what a line of options lacks', async () => {
+  it('exits with 2 for an invalid --limit', async () => {
     const lab = spawn(process.execPath, [LAB, '--limit', 'soon', '--', 'true']);
     assert.deepEqual(await once(lab, 'close'), [2, null]);
   });

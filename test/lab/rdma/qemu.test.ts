@@ -22,7 +22,7 @@ const MEMLOCK_BYTES = 16 * MIB;
 const PAGES = DATA_BYTES / 4096;
 const PAGES_PER_TICK = 64;
 
-test('a QEMU with more data than may be pinned migrates zero-copy, and its holes stay holes', {
+test('a QEMU with more data than the memlock limit migrates zero-copy, and its RAM stays sparse', {
   timeout: LIMIT_SEC * 1500,
 }, async (t) => {
   const exchange = mkdtempSync(join(tmpdir(), 'dwcp-rdma-'));

@@ -36,7 +36,7 @@ class Log {
   }
 }
 
-test("a destination takes a VM only behind the source's own fence for that very move", () => {
+test('a destination can commit a migration only after the source itself has recorded its freeze for that migration', () => {
   const log = new Log();
   const fence = (author: string, host: string, inFavourOf: string) =>
     log.says(author, { type: 'fence', ...VM, host, inFavourOf });
@@ -53,7 +53,7 @@ test("a destination takes a VM only behind the source's own fence for that very 
   assert.ok(log.machine.testimonies.isEmpty);
 });
 
-test('a claim needs the word of another voter, for this claimant, since the owner last started', () => {
+test("a claim on a VM needs another voter's attestation for that claimant, made since the owner last started", () => {
   const log = new Log();
   const claimAfter = (host: string, inFavourOf: string) => {
     log.says(host, { type: 'vouch', ...VM, host, inFavourOf });
@@ -67,7 +67,7 @@ test('a claim needs the word of another voter, for this claimant, since the owne
   );
 });
 
-test('an era ends with a quorum of equal consents, and nothing changes its state afterwards', () => {
+test('an era ends when a quorum approves the same reconfiguration, and no later entry changes its final state', () => {
   const log = new Log();
   const voterKeys = [...'abcde'].map((host, at) => simulatedVoterKey(host, at));
   const adding: Motion = { engine: 'pbft', adds: 'e', removes: null, voterKeys };

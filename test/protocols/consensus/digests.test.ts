@@ -17,20 +17,20 @@ function hostAmong(voters: readonly string[], outvotedAt: LogPoint | null = null
     });
 }
 
-test('digests are compared at equal indexes only, in whatever order they come', () => {
+test('state digests are compared only at equal log indexes, in whatever order they arrive', () => {
   const tell = hostAmong(['a', 'b', 'c']);
   assert.deepEqual(tell('b 7 y', 'c 7 y', 'a 6 x'), []);
   assert.deepEqual(tell('a 7 x'), ['mismatch', 'mismatch', 'outvoted']);
 });
 
-test('a liar, however often it speaks, and hosts without a vote outvote nobody', () => {
+test('a host is outvoted only by a quorum: repeated digests and those of non-voters do not count', () => {
   const tell = hostAmong(['a', 'b', 'c', 'd']);
   const effects = tell('a 7 x', 'b 7 y', 'b 7 y', 'b 7 y', 'e 7 y', 'f 7 y', 'c 7 y');
   assert.deepEqual(effects, ['mismatch', 'mismatch', 'mismatch', 'mismatch']);
   assert.deepEqual(tell('d 7 y'), ['mismatch', 'outvoted']);
 });
 
-test('a host decides again only when a majority agrees with it at or after the difference', () => {
+test('a host whose state diverged recovers only when a quorum matches its digest at or after the divergence', () => {
   const tell = hostAmong(['a', 'b', 'c'], { era: 1, index: 7 });
   assert.deepEqual(tell('a 6 x', 'b 6 x', 'a 8 x'), []);
   assert.deepEqual(tell('b 8 x'), ['agreed']);

@@ -37,23 +37,23 @@ function areTwo(a: IntroducedHost, b: IntroducedHost): boolean {
   return areTwoClusters(a, b);
 }
 
-describe('two hosts', () => {
-  it('with identities are told apart by those alone', () => {
+describe('the check whether two hosts are in the same cluster', () => {
+  it('compares only their cluster identities if both have one', () => {
     assert.equal(areTwo(on('a1', X), on('b1', Y)), true);
     assert.equal(areTwo(on('a1', X, start('b1')), on('b2', X, start('b2'))), false);
   });
 
-  it('are two clusters when one has an identity, and the other was accepted on a new directory', () => {
+  it('finds two clusters if only one host has an identity, and the other was admitted with a new data directory', () => {
     const first = on('a1', X, start('b1', { era: 3 }));
     assert.equal(areTwo(first, on('b2', null, start('b2'))), true);
     assert.equal(areTwo(first, on('b2', null)), false);
   });
 
-  it('without identities are two clusters when they know a third on different directories', () => {
+  it('finds two clusters if neither has an identity, and they know a third host by different data directories', () => {
     assert.equal(areTwo(on('a1', null, start('c1')), on('b1', null, start('c2'))), true);
   });
 
-  it('are one cluster when one is behind, and has missed that a host came back', () => {
+  it('finds one cluster if one host is behind and has missed that the other rejoined', () => {
     const behind = on('a1', null, start('a1'), start('b1'));
     for (const identity of [X, null]) {
       for (const again of [start('b2', { number: 5 }), start('b2', { era: 2 })]) {
@@ -67,16 +67,16 @@ describe('two hosts', () => {
   });
 });
 
-describe('an introduction', () => {
+describe('the introduction that a host sends to its peers', () => {
   const known = on('a1', X, start('b1', { bootCount: 4 }));
 
-  it('does not go back while old entries are applied again', () => {
+  it('keeps the latest known start of a host while older log entries are replayed', () => {
     assert.equal(withNews(known, null, [start('b1', { bootCount: 3 })]), known);
     const again = start('b2', { number: 5 });
     assert.deepEqual(withNews(known, null, [again]).starts, [again]);
   });
 
-  it('is null when it is absent, cut off or malformed', () => {
+  it('decodes to null if it is empty, truncated or malformed', () => {
     const bytes = encodeIntroduction(known);
     assert.deepEqual({ ...decodeIntroduction(bytes), host: 'a' }, known);
     const malformed = encodeIntroduction({ ...known, identity: 'x' });
@@ -86,7 +86,7 @@ describe('an introduction', () => {
   });
 });
 
-describe('the start of a voter', () => {
+describe('a starting voter', () => {
   const history = [2, 3].map((bootCount) => ({ bootCount, nonce: nonceOf('a1', `${bootCount}`) }));
   const raft: OwnSeat = { number: 1, era: 2, engine: 'raft', voters: ['a', 'b', 'c', 'd'] };
   const pbft: OwnSeat = { ...raft, engine: 'pbft' };
@@ -96,24 +96,24 @@ describe('the start of a voter', () => {
     return startVerdict({ directoryId: 'a1', bootCount: 3, history }, seat, witnesses).type;
   };
 
-  it('is sound with no witness, and with one that knows any of its own starts', () => {
+  it('votes if no peer knows an earlier start of it, or if the known start is in its own history', () => {
     assert.equal(verdict(raft, '', 'a0', {}), 'vote');
     for (const own of [{}, ...history]) assert.equal(verdict(raft, 'b', 'a1', own), 'vote');
   });
 
-  it('ends on another directory, and on a start that it does not remember', () => {
+  it('halts if a peer knows it with another data directory, or with a start missing from its history', () => {
     assert.equal(verdict(raft, 'b', 'a0', {}), 'halt');
     assert.equal(verdict(raft, 'b', 'a1', { bootCount: 4 }), 'halt');
     assert.equal(verdict(raft, 'b', 'a1', { bootCount: 2, nonce: nonceOf('a1', 'other') }), 'halt');
   });
 
-  it('is not judged by what is known of an earlier host of its name, and waits for a later era', () => {
+  it('ignores records of an earlier host with its name, and abstains if a peer knows it from a later era', () => {
     assert.equal(verdict(raft, 'b', 'a0', { number: 7 }), 'vote');
     assert.equal(verdict(raft, 'b', 'a0', { era: 1 }), 'vote');
     assert.equal(verdict(raft, 'b', 'a0', { era: 3 }), 'abstain');
   });
 
-  it('under PBFT ends only on the word of more voters than may lie, and not for a new key', () => {
+  it('under PBFT halts only if more than f voters contradict it, and not for a new data directory', () => {
     assert.equal(verdict(pbft, 'bxy', 'a1', { bootCount: 4 }), 'vote');
     assert.equal(verdict(pbft, 'bc', 'a1', { bootCount: 4 }), 'halt');
     assert.equal(verdict(pbft, 'bcd', 'a0', {}), 'vote');

@@ -4,7 +4,7 @@ import { Reputation, reasonToDistrust } from '../../../src/protocols/consensus/r
 
 const MINUTE_US = 60_000_000;
 
-test('suspicion adds up, leads to quarantine, fades, and never changes the engine', () => {
+test("a host's suspicion score accumulates, leads to quarantine, decays, and never switches the consensus engine", () => {
   const reputation = new Reputation(2);
   const at = (nowUs: number) =>
     reputation.list(nowUs).map(({ suspicion, isQuarantined }) => [suspicion, isQuarantined]);
@@ -17,7 +17,7 @@ test('suspicion adds up, leads to quarantine, fades, and never changes the engin
   assert.deepEqual(at(60 * MINUTE_US), []);
 });
 
-test('a conviction stays, and means quarantine only where the configuration has one', () => {
+test("proof of a host's misbehaviour never expires, and quarantines the host only if quarantine is configured", () => {
   for (const quarantineAt of [0, 5]) {
     const reputation = new Reputation(quarantineAt);
     reputation.convict('d', 'two commits');

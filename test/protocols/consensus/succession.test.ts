@@ -67,7 +67,7 @@ function follow(other: Succession): InheritedState | null {
   return effects[0]?.type === 'enter' ? effects[0].heritage : null;
 }
 
-test('a host enters the next era with a quorum of voters that signed the same state', () => {
+test('a host enters the next era once a quorum of voters has signed the same state', () => {
   const core = host();
   core.step({ type: 'ended', handOver: NEXT, state: STATE, nowUs: 0 });
   const enters = (peer: string, certificate: EraCertificate): boolean =>
@@ -81,14 +81,14 @@ test('a host enters the next era with a quorum of voters that signed the same st
   assert.equal(enters('c', certificate('c')), true);
 });
 
-test('a host that was away follows a chain through voters that it never knew', () => {
+test('a host that missed several eras catches up by a chain of certificates, including from voters it never knew', () => {
   const voters = [...'cdef'];
   const chain = [certificate('bcd', { voters }), certificate('def', { era: 3, signers: voters })];
   assert.equal(sha256(follow(host(chain))?.state ?? new Uint8Array()), NEXT.digest);
   assert.equal(follow(host(chain.slice(1))), null);
 });
 
-test('a host that was away believes no certificate and no state that a minority made', () => {
+test('a host that missed an era rejects a certificate without a valid quorum, and a state that does not match it', () => {
   const worthless = {
     'too few': certificate('cd'),
     'one voter three times': certificate('ddd', { signers: [...'dddd'] }),

@@ -112,9 +112,12 @@ function playMany(): void {
   fc.assert(fc.property(histories, play), { seed: 1, numRuns: 80, endOnFailure: true });
 }
 
-test('replicas read as the definition says, and end in equal bytes however deltas come', playMany);
+test(
+  'replicas match the reference model and converge to identical bytes in any order of delta delivery',
+  playMany,
+);
 
-test('that check finds a state that forgets removals, and a context that ignores gaps', () => {
+test('the convergence check catches two planted bugs: forgotten removals, and a causal context that ignores gaps', () => {
   const isFound = () => assert.throws(playMany);
   planted(
     DotStore.prototype,
@@ -137,7 +140,7 @@ test('that check finds a state that forgets removals, and a context that ignores
   );
 });
 
-test('a clock far ahead wins among concurrent writes only', () => {
+test('in a register, the write with the later clock wins only among concurrent writes', () => {
   const [ahead, behind] = pair();
   behind.register('r').set('b');
   behind.merge(ahead.register('r').set('a'));
@@ -146,7 +149,7 @@ test('a clock far ahead wins among concurrent writes only', () => {
   assert.equal(ahead.register('r').value, 'later');
 });
 
-test('overwrites and removals leave nothing behind', () => {
+test('repeated overwrites and removals leave no tombstones in the state', () => {
   const [a, b] = pair();
   for (let round = 0; round < 100; round += 1) {
     for (const delta of [a.set('s').add({ x: 1, y: 2 }), a.list('l').push(round)]) b.merge(delta);
@@ -161,7 +164,7 @@ test('a counter counts nothing twice while a delta is missing', () => {
   assert.equal(joined([first, third]).counter('c').value, 3);
 });
 
-test('wrong values, malformed deltas and a reused id are refused, and change nothing', () => {
+test('invalid values, malformed deltas and a reused replica id are refused, and leave the state unchanged', () => {
   const [a, b] = pair();
   const delta = b.counter('c').add();
   for (const wrong of [

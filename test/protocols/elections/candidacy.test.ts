@@ -133,7 +133,7 @@ const MISHAPS = {
 
 const PLAIN: Traits = { rate: 1, ttlMs: 3000 };
 
-test('terms never overlap, and one begins and lasts once the faults have ended', () => {
+test('leadership terms never overlap under random faults, and a stable leader emerges once the faults end', () => {
   const traits = fc.record({
     rate: fc.constantFrom(0.96, 1, 1.04),
     ttlMs: fc.constantFrom(1000, 3000),
@@ -162,7 +162,7 @@ test('terms never overlap, and one begins and lasts once the faults have ended',
   );
 });
 
-test('a renewal counts from when it was sent, however late its answer comes', () => {
+test('a lease renewal counts from when it was sent, however late its reply arrives', () => {
   const world = new World([PLAIN, PLAIN]);
   world.run(500);
   MISHAPS.deaf(world.host(0));
@@ -176,7 +176,7 @@ test('a renewal counts from when it was sent, however late its answer comes', ()
   assert.deepEqual(world.holders(), [world.host(1)]);
 });
 
-test('the holder renews three times in its time to live, and a candidate proposes nothing', () => {
+test('the leader renews its lease three times per TTL, and a waiting candidate proposes only once', () => {
   const world = new World([PLAIN, { ...PLAIN, ttlMs: 100 }]);
   world.run(30_500);
   assert.deepEqual(
@@ -185,7 +185,7 @@ test('the holder renews three times in its time to live, and a candidate propose
   );
 });
 
-test('a withdrawn holder hands over when its callback has returned, or after half a second', () => {
+test('a leader that withdraws hands over when its callback returns, or after half a second at most', () => {
   for (const cleanUpMs of [200, 5000]) {
     const world = new World([PLAIN, PLAIN]);
     world.run(1500);
@@ -198,7 +198,7 @@ test('a withdrawn holder hands over when its callback has returned, or after hal
   }
 });
 
-test('a callback that keeps throwing runs after 1, 2, 4 seconds and so on, up to 30', () => {
+test('a leader callback that keeps throwing is retried after 1, 2, 4 seconds and so on, up to 30', () => {
   const world = new World([PLAIN]);
   const host = world.host(0);
   world.run(100);

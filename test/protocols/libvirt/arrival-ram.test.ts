@@ -49,7 +49,7 @@ const NEITHER_GAINS_NOR_KEEPS: readonly (readonly [Case, RegExp])[] = [
   [tmpfs(GIB - 1), /tmpfs has/],
 ];
 
-test('a domain gains shared RAM by default, and every exception gives its reason', () => {
+test('an incoming domain is given shared RAM by default, and each exception reports its reason', () => {
   assert.equal(outcome({}), 'gains');
   for (const [given, reason] of [
     ...NEITHER_GAINS_NOR_KEEPS,
@@ -67,7 +67,7 @@ test('a domain gains shared RAM by default, and every exception gives its reason
   }
 });
 
-test('a domain gives gained RAM back rather than failing to migrate', () => {
+test('shared RAM that was added to a domain is dropped if it would make the migration fail', () => {
   assert.equal(outcome({ ...GAINED, canTrack: false, isMerged: null }), 'keeps');
   for (const [given, reason] of NEITHER_GAINS_NOR_KEEPS)
     assert.match(outcome({ ...GAINED, ...given }), reason);
@@ -85,7 +85,7 @@ test('shared RAM that the operator, the XML or a device demands is never dropped
   }
 });
 
-test('a domain whose QEMU is starting claims its space exactly once', () => {
+test('the RAM of an incoming domain whose QEMU is starting counts against free space exactly once', () => {
   let createdBytes = 0;
   const arrivals = new RamArrivals({
     findQemu: (name) => (name === 'one' ? { pid: 1, startTicks: 1 } : null),
@@ -116,7 +116,7 @@ test('a domain whose QEMU is starting claims its space exactly once', () => {
   assert.equal(next(), 'gains');
 });
 
-test("KSM's count for the host matters only where the kernel has none for the process", () => {
+test('the host-wide KSM count is used only if the kernel reports none for the process', () => {
   const merged = (files: Record<string, string>): boolean =>
     isMerged(1, (path) => files[path.replace(/.*\//, '')] ?? '');
   assert.equal(merged({}), false);

@@ -30,7 +30,7 @@ function performing() {
   return { source, next };
 }
 
-test('the device state follows the last pages, which follow the pause', () => {
+test('the switchover pauses the VM, then sends the last pages, then the device state', () => {
   const { source, next } = performing();
   assert.deepEqual(next({ type: 'paused' }), ['lastRound']);
   assert.deepEqual(next(answer('lastRound')), ['releaseDevices']);
@@ -46,7 +46,7 @@ test('a round that began before the pause does not count as the last', () => {
   assert.deepEqual(next(answer('round')), ['lastRound']);
 });
 
-test('the switchover fails if Perform ends before the last pages have arrived', () => {
+test("the switchover fails if libvirt's Perform phase ends before the last pages have arrived", () => {
   const error = new DwcpError('ERR_DWCP_GUEST_FAILED', 'cancelled');
   for (const outcome of [succeeded(REPORT), failed(error)]) {
     const { next } = performing();
@@ -56,7 +56,7 @@ test('the switchover fails if Perform ends before the last pages have arrived', 
   }
 });
 
-test('after an abort, no answer begins Perform', () => {
+test("after an abort, no late reply starts libvirt's Perform phase", () => {
   const source = new DirectDomainSource('web', false);
   source.step({ type: 'stopAndCopy' });
   source.step({ type: 'close' });
@@ -70,7 +70,7 @@ const [TMPFS, DISK] = [
 ];
 const SHARED = "<source type='file'/><access mode='shared'/>";
 
-test('a domain gains shared RAM on a tmpfs or on its huge pages, and keeps its other settings', () => {
+test("adding shared RAM on a tmpfs or huge pages leaves a domain's other settings unchanged", () => {
   const backed = (body: string) => domain(`<memoryBacking>${body}</memoryBacking>`);
   assert.deepEqual(withSharedRam(domain(''), TMPFS), backed(SHARED));
   const memfd = backed("<locked/><source type='memfd'/>");
@@ -80,14 +80,14 @@ test('a domain gains shared RAM on a tmpfs or on its huge pages, and keeps its o
   assert.throws(() => checkRoom(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
 });
 
-test('a domain can give back the shared RAM that it gained', () => {
+test('shared RAM that was added to a domain can be removed again', () => {
   for (const body of ['<locked/>', "<source type='memfd'/><access mode='shared'/>", SHARED]) {
     const definition = domain(`<memoryBacking>${body}</memoryBacking>`);
     assert.deepEqual(withDefinedRam(withSharedRam(definition, TMPFS), definition), definition);
   }
 });
 
-test('shared RAM is offered only to a domain that it would help', () => {
+test('shared RAM is offered only to a domain that would benefit from it', () => {
   const numa = (machine: string) =>
     domain(`<os><type machine='${machine}'/></os><cpu><numa><cell/></numa></cpu>`);
   const nvdimm = domain("<devices><memory model='dimm'/><memory model='nvdimm'/></devices>");

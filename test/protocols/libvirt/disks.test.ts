@@ -56,7 +56,7 @@ describe("a domain's disks", () => {
     assert.throws(() => refuseCheckpoints(copying(), [node('monday')]), /checkpoint "monday"/);
   });
 
-  it('are the only files that a source may name', () => {
+  it('are the only files that a migration source may name', () => {
     const vm = domain(disk('vda', BASE));
     const bases = (file: string) => [{ file, format: 'raw', likeness: '' }];
     refuseUnnamed(vm, copying({ bases: bases('/i/base') }));
@@ -64,7 +64,7 @@ describe("a domain's disks", () => {
     assert.throws(() => refuseUnnamed(vm, copying({ file: '/i/other' })), /not one of/);
   });
 
-  it('name their copies, without the backing files of the originals', () => {
+  it('point to their copies at the destination, without the backing files of the originals', () => {
     const vm = domain(disk('vda', BASE) + disk('vdb', BASE));
     const image = {
       sourceFile: '/i/vda',

@@ -62,7 +62,7 @@ function asked(scene: Scene, migrationId: string | null = null, name = 'd'): Adm
   return new Admit({ name, uuid, migrationId }, scene.known);
 }
 
-test('the hook refuses a host that is not the owner, a stale definition and a renamed domain', () => {
+test('the libvirt hook refuses a start on a non-owner host, with a stale definition or of a renamed domain', () => {
   const refused = ['catchUp', 'ERR_DWCP_NOT_OWNER'];
   assert.deepEqual(steps(asked(sceneOf('a', 'b')), BEGIN, DONE), refused);
   assert.deepEqual(steps(asked(sceneOf('b')), BEGIN, DONE), refused);
@@ -70,7 +70,7 @@ test('the hook refuses a host that is not the owner, a stale definition and a re
   assert.deepEqual(steps(asked(sceneOf('a'), null, 'renamed'), BEGIN, DONE), refused);
 });
 
-test('a prepared destination lets in that migration, but no other start', () => {
+test('a prepared destination allows the expected incoming migration, but no other start of the domain', () => {
   const scene = sceneOf('b', 'b');
   const epoch = scene.log.get('d')?.epoch ?? 0;
   scene.log.apply({ type: 'prepare', vm: 'd', epoch, migrationId: 'm', from: 'b', to: 'a' });
@@ -80,7 +80,7 @@ test('a prepared destination lets in that migration, but no other start', () => 
   }
 });
 
-test('virsh start of a stopped domain registers it first, once its last process is gone', () => {
+test('virsh start of a stopped domain first registers its owner, once its previous process has exited', () => {
   const scene = sceneOf('a');
   assert.deepEqual(steps(asked(scene), BEGIN, DONE, DONE), ['catchUp', 'expectDomain', 'ok']);
   scene.processes = ['d'];
@@ -98,7 +98,7 @@ test('the hook lets an unmanaged domain start, unless another host is adopting i
   assert.equal(steps(asked(scene), BEGIN, DONE)[1], 'ERR_DWCP_NOT_OWNER');
 });
 
-test('an adoption guards every host, and owns a running domain before it defines it', () => {
+test('adopting a domain guards it on every host, and registers a running domain before storing its definition', () => {
   const scene = new Scene();
   for (const host of ['a', 'b']) scene.log.apply({ type: 'join', host });
   const known = { ...scene.known, isDefined: () => false };
@@ -118,7 +118,7 @@ test('an adoption guards every host, and owns a running domain before it defines
   }
 });
 
-test("a leftover definition replaces the cluster's only on the operator's word", () => {
+test("a leftover local definition replaces the cluster's only if the operator asks for it", () => {
   const last = (disksAreCurrent: boolean) =>
     steps(
       new AdoptDomain({ name: 'd', disksAreCurrent }, sceneOf('b').known),
@@ -129,7 +129,7 @@ test("a leftover definition replaces the cluster's only on the operator's word",
   assert.deepEqual([last(false), last(true)], ['ERR_DWCP_GUEST_STATE', 'putDomain']);
 });
 
-test('a running domain loses its definition before its owner', () => {
+test('releasing a running domain removes its definition before its ownership record', () => {
   const scene = sceneOf('a', 'a');
   scene.processes = ['d'];
   const release = steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE, DONE);
@@ -137,7 +137,7 @@ test('a running domain loses its definition before its owner', () => {
   assert.equal(steps(new Define('d', null, scene.known), BEGIN, DONE)[1], 'ERR_DWCP_GUEST_STATE');
 });
 
-test('a release is repeated once if an update of the definition overtakes it', () => {
+test('releasing a domain is retried once if a concurrent update changes its definition', () => {
   const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'overtaken') };
   const release = steps(
     new ReleaseDomain('d', sceneOf('a', 'a').known),
@@ -150,7 +150,7 @@ test('a release is repeated once if an update of the definition overtakes it', (
   assert.deepEqual(release.slice(2), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
 });
 
-test('a release gives libvirt its autostart back, unless the domain is unconfirmed', () => {
+test("releasing a domain restores libvirt's autostart setting, unless the domain is unconfirmed", () => {
   const scene = sceneOf('a');
   scene.domains.set('d', { spec: SPEC, autostart: true });
   const last = () => steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE)[2];
@@ -159,7 +159,7 @@ test('a release gives libvirt its autostart back, unless the domain is unconfirm
   assert.equal(last(), 'ok');
 });
 
-test('libvirt and the log are brought in step only after catching up', () => {
+test("libvirt's definitions are reconciled with the log only after the host has caught up with the log", () => {
   const fix = (scene: Scene, local: VmInput): string | undefined => {
     const all = steps(new Reconcile('d', scene.known), BEGIN, local, DONE, local);
     assert.deepEqual(all.slice(0, 3), ['readDomain', 'catchUp', 'readDomain']);
@@ -174,7 +174,7 @@ test('libvirt and the log are brought in step only after catching up', () => {
   assert.equal(fix(sceneOf('b', 'b'), read({ isActive: true })), 'ERR_DWCP_NOT_OWNER');
 });
 
-test('a home follows runs and migrations, but not a claim', () => {
+test("a domain's home host changes when it runs or migrates elsewhere, but not on a claim alone", () => {
   const spec = { ...SPEC, epoch: 1 };
   assert.equal(homeOf(spec, HISTORY), 'b');
   assert.equal(homeOf(spec, { ...HISTORY, ranEpoch: 1, migratedFrom: 'a' }), 'b');
@@ -186,7 +186,7 @@ test('a home follows runs and migrations, but not a claim', () => {
   assert.equal(homeOf(spec, { ...claimed, unreportedOn: 'd' }), null);
 });
 
-test('a domain boots neither without its local files nor from below a snapshot', () => {
+test('a domain does not boot without its local files, or from the backing image of a snapshot', () => {
   const why = (spec: Partial<DomainSpec>, history = HISTORY): string | undefined =>
     refusalToBoot('d', { ...SPEC, ...spec }, 'c', history)?.message;
   assert.equal(why({}), undefined);
@@ -199,14 +199,14 @@ test('a domain boots neither without its local files nor from below a snapshot',
   assert.equal(why({ currentAt: 5 }, snapshotted), undefined);
 });
 
-test('a shared directory covers only what is below it, and TPM state is made to last', () => {
+test('only files below a shared directory count as shared, and TPM state is made persistent', () => {
   const devices = disk('/nfs/a') + disk('/nfs2/b') + disk('/iso', '<readonly/>');
   assert.deepEqual(localFiles({ ...SPEC, xml: xmlOf(devices) }), ['/nfs2/b']);
   assert.match(withLastingTpm(xmlOf(TPM)), /persistent_state='yes'/);
   assert.equal(withLastingTpm(xml), xml);
 });
 
-test('a domain that was created again keeps the old one from booting, until it is gone', () => {
+test('a domain recreated with another UUID blocks booting the old definition until it is removed', () => {
   const scene = sceneOf('a');
   const follow = (local: VmInput): string | undefined => {
     const core = new Reconcile('d', scene.known);
@@ -220,14 +220,14 @@ test('a domain that was created again keeps the old one from booting, until it i
   assert.equal(follow({ type: 'domainRead', domain: null }), undefined);
 });
 
-test('saved memory reaches the log although another write came first', () => {
+test("a domain's saved memory is recorded in the log despite a conflicting earlier write", () => {
   const saved = read({ isSaved: true });
   const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'not saved') };
   const all = steps(new Reconcile('d', sceneOf('a').known), BEGIN, saved, DONE, saved, lost, saved);
   assert.deepEqual(all.slice(3), ['putDomain', 'readDomain', 'putDomain']);
 });
 
-test('saved memory that the log lacks prevents a start elsewhere, unless it is a leftover', () => {
+test('saved memory that is not in the log prevents a start on another host, unless it is stale', () => {
   const request = { type: 'findWriters', vm: 'd', starter: 'c', disks: [] } as const;
   const asks = (home: string) => new FindWriters(request, sceneOf(home).known);
   const idle: VmInput = { type: 'activeDomainsRead', domains: [] };
@@ -236,7 +236,7 @@ test('saved memory that the log lacks prevents a start elsewhere, unless it is a
   assert.equal(steps(asks('b'), BEGIN, idle)[1], 'ok');
 });
 
-test('virsh start goes on although another write of the definition came first', (t) => {
+test('virsh start proceeds despite a conflicting earlier write of the definition', (t) => {
   const scene = sceneOf('a');
   t.mock.method(scene.log.histories, 'get', () => ({ ...HISTORY, lastOwner: 'a' }));
   const admit = asked(scene);

@@ -49,14 +49,14 @@ function performing(request: 'round' | 'stopAndCopy') {
   return { next, answer };
 }
 
-test('a domain is never frozen before Perform has returned', () => {
+test("a domain is never frozen for switchover before libvirt's Perform phase has returned", () => {
   const { next, answer } = performing('round');
   assert.deepEqual(answer('watch', PAUSED), ['setReading', 'round true']);
   assert.deepEqual(next({ type: 'stopAndCopy' }), []);
   assert.throws(() => next({ type: 'fence' }), /may not go from performing to freezing/);
 });
 
-test("a freeze counts only if the job's connection then finds the domain paused", () => {
+test("a domain counts as frozen only if the migration job's connection then reports it paused", () => {
   for (const [state, isFenced] of [
     [PAUSED, true],
     [RUNNING, false],
@@ -84,7 +84,7 @@ test('a round ends when the next pass has begun and the link is drained', () => 
   assert.deepEqual(next({ type: 'drained' }), ['setReading', 'round true']);
 });
 
-test('an abort thaws QEMU first, and waits for libvirtd and its job before it resumes', () => {
+test('an abort thaws the QEMU process, and waits for libvirtd and its job before resuming the domain', () => {
   assert.equal(
     story(new Reclaim(true), { lookForJob: [DOWN, true, false], readState: [PAUSED] }),
     'thaw abortJob endJob lookForJob wait lookForJob wait lookForJob readState resume restoreSettings forget ok',
@@ -97,7 +97,7 @@ test("an abort does not undo an operator's pause", () => {
   assert.doesNotMatch(story(new Reclaim(true), { readState: [byUser] }), /resume/);
 });
 
-test('an arrival claims that the VM never ran only if Finish was never sent', () => {
+test("the destination reports that the VM never ran only if libvirt's Finish was never sent", () => {
   const arrive = (answers: Record<string, unknown[]>) =>
     story(new DomainArrival('web', false), answers);
   assert.equal(arrive({ noteFinishing: [GONE] }), 'noteFinishing ERR_DWCP_GUEST_FAILED');
@@ -105,14 +105,14 @@ test('an arrival claims that the VM never ran only if Finish was never sent', ()
   assert.match(arrive({ finish: [DOWN], readState: [RUNNING] }), /readState settle ok$/);
 });
 
-test('a restarted agent repeats Finish only if the job lasts', () => {
+test("a restarted agent repeats libvirt's Finish only if the migration job still exists", () => {
   const arrive = (lookForJob: boolean[]) =>
     story(new DomainArrival('web', true), { lookForJob, readState: [RUNNING] });
   assert.doesNotMatch(arrive([true, true, false]), /finish/);
   assert.match(arrive(Array(200).fill(true)), /finish settle ok$/);
 });
 
-test("a peer's cookie loses its domain and its addresses", () => {
+test("the domain XML and addresses are stripped from a peer's migration cookie", () => {
   const cookie = `<qemu-migration><name>web</name><domain/><graphics listen="x"/></qemu-migration>`;
   const allowed = cookieText(allowedCookie(cookie));
   assert.match(allowed, /<name>web/);

@@ -26,11 +26,11 @@ const DOMAIN = `<domain type='qemu'>
 </domain>
 `;
 
-test('a document is written as it was read, with the text between its elements', () => {
+test('parsing and serializing a document preserves it, including the text between elements', () => {
   assert.equal(formatXml(parseXml(DOMAIN)), DOMAIN);
 });
 
-test('paths find, change and remove elements, and leave the original alone', () => {
+test('elements are found, changed and removed by path without mutating the original document', () => {
   const root = parseXml(DOMAIN);
   const changed = update(withChild(root, element('name', {}, 'c')), 'devices/disk', (disk) =>
     attributeAt(disk, '', 'device') === 'cdrom' ? null : withAttributes(disk, { device: null }),
@@ -40,7 +40,7 @@ test('paths find, change and remove elements, and leave the original alone', () 
   assert.equal(findAll(root, 'devices/disk').length, 2);
 });
 
-test('text and attributes cannot become markup', () => {
+test('text and attribute values are escaped, so they cannot inject markup', () => {
   const text = fc.string({ unit: fc.constantFrom(...'<>&\'"]\t\r\n a;#ä😀') });
   fc.assert(
     fc.property(text, text, (value, content) => {
@@ -64,7 +64,7 @@ test('entities, deep nesting and huge documents are refused', () => {
   }
 });
 
-test('a damaged document is refused, or survives being written and read', () => {
+test('a corrupted document is either rejected or round-trips through serializing and parsing', () => {
   const piece = fc.constantFrom(
     '',
     '<',

@@ -29,7 +29,7 @@ function settle(way: Way, bounds: ChunkBounds = INTERNET): number[] {
   return sizes;
 }
 
-test('a chunk is what a stream carries in a tenth of a second, less where segments are lost', () => {
+test('the chunk size is what a stream sends in 100 ms, and smaller under packet loss', () => {
   const wan = (lossShare: number): Way => ({ streams: 8, lossShare, bytesPerSec: () => 12.5e6 });
   const wide = { startBytes: 256 * KIB, minBytes: 16 * KIB, maxBytes: 1024 * KIB };
   assert.equal(settle(wan(0.001), wide).at(-1), 256 * KIB);
@@ -37,12 +37,12 @@ test('a chunk is what a stream carries in a tenth of a second, less where segmen
   assert.equal(settle(wan(0.05), wide).at(-1), 64 * KIB);
 });
 
-test('pages of a long way are encoded in groups that are worth it, however much is lost', () => {
+test('on a long-distance path chunks stay at 256 KiB or more even under heavy loss', () => {
   const way = { streams: 128, lossShare: 0.2, bytesPerSec: () => 1e6 };
   assert.ok(settle(way).every((size) => size >= 256 * KIB));
 });
 
-test('a size that costs goodput is taken back, and not tried again at once', () => {
+test('a chunk size that lowers goodput is reverted and not retried immediately', () => {
   const sizes = settle({
     streams: 8,
     lossShare: 0,
@@ -51,7 +51,7 @@ test('a size that costs goodput is taken back, and not tried again at once', () 
   assert.deepEqual(sizes, [256 * KIB, 512 * KIB, 256 * KIB]);
 });
 
-test('whatever the way, the size stays in its bounds and settles near the best of all sizes', () => {
+test('on any network path the chunk size stays within bounds and converges near the optimum', () => {
   const ways = fc.record({
     streams: fc.integer({ min: 1, max: 128 }),
     lossShare: fc.double({ min: 0, max: 0.1, noNaN: true }),

@@ -32,14 +32,14 @@ function climb(
   return { counts, effects };
 }
 
-test('streams are added while each brings more than 5 %, and the useless one is taken back', () => {
+test('streams are added while each raises throughput by over 5 %, and the one that does not is removed', () => {
   // Each lane carries 100 MB/s until the wire is full at 450 MB/s.
   const { counts } = climb([0], (_lane, count) => Math.min(100e6, 450e6 / count), 55);
   assert.equal(Math.max(...counts), 6);
   assert.equal(counts.at(-1), 5);
 });
 
-test('a gain of 4 % is not worth a stream, one of 6 % is', () => {
+test('an added stream is kept for a throughput gain of 6 %, but not for 4 %', () => {
   const gaining = (gain: number) => (_lane: number, count: number) =>
     (100e6 * (1 + gain) ** (count - 1)) / count;
   assert.equal(climb([0], gaining(0.04), 30).counts.at(-1), 1);
@@ -52,7 +52,7 @@ test('the number of streams is never above its bound', () => {
   assert.equal(counts.at(-1), 16);
 });
 
-test('a lane slower than a quarter of the best is dropped, one just above it stays', () => {
+test('a stream slower than a quarter of the fastest is dropped, and one just above that is kept', () => {
   const slow = (part: number) => (lane: number) => (lane === 1 ? part * 100e6 : 100e6);
   const [first] = climb([0, 1, 2], slow(0.24), 4).effects;
   assert.ok(first?.type === 'dropLane' && first.lane === 1);
@@ -60,7 +60,7 @@ test('a lane slower than a quarter of the best is dropped, one just above it sta
   assert.equal(climb([0, 1, 2], slow(0.26), 4).effects[0]?.type, 'addLane');
 });
 
-test('one hiccup drops nothing', () => {
+test('a single slow sample does not cause a stream to be dropped', () => {
   let asked = 0;
   const hiccup = (lane: number): number => {
     asked += 1;
@@ -70,11 +70,11 @@ test('one hiccup drops nothing', () => {
   assert.ok(effects.every(({ type }) => type === 'addLane'));
 });
 
-test('a link with nothing to send neither climbs nor drops', () => {
+test('an idle link neither adds nor drops streams', () => {
   assert.deepEqual(climb([0, 1], (lane) => lane * 100, 100, false).effects, []);
 });
 
-test('the last stream is never dropped, and a lost one is asked for again', () => {
+test('the last stream is never dropped, and a lost stream is requested again', () => {
   assert.deepEqual(
     climb([0], () => 0, 3).effects.filter(({ type }) => type === 'dropLane'),
     [],
@@ -82,13 +82,13 @@ test('the last stream is never dropped, and a lost one is asked for again', () =
   assert.equal(climb([], () => 100e6, 1).effects[0]?.type, 'addLane');
 });
 
-test('after a vain try it rests before it tries again', () => {
+test('after an added stream brings no gain, the next attempt is delayed', () => {
   const { effects } = climb([0], (_lane, count) => 100e6 / count, 200);
   const tries = effects.filter(({ type }) => type === 'addLane').length;
   assert.ok(tries >= 3 && tries <= 4, `${tries} tries in 200 s`);
 });
 
-test('on a lossy way, where each stream is slow, it climbs to the many streams that fill it', () => {
+test('on a lossy path with slow streams, streams are added until the path is saturated', () => {
   // The link carries 25 MB/s and one stream 0.4 MB/s, so 63 streams fill it.
   const lanes = [0, 1, 2, 3];
   const speedOf = (_lane: number, count: number): number => Math.min(0.4e6, 25e6 / count);

@@ -33,7 +33,7 @@ test('pages are encoded while the network or a limit is slower than the processo
   assert.equal(chosen({ networkBytesPerSec: 12e6, limitBytesPerSec: 30e6 }), 'network at 12');
 });
 
-test('a hybrid link counts as slow until it has been fast', () => {
+test('a hybrid link counts as slow until a high rate has been measured', () => {
   for (const isPinned of [false, true]) {
     const hybrid = { mode: 'hybrid', isPinned } as const;
     assert.equal(chosen(hybrid), 'mode at any rate');
@@ -42,14 +42,14 @@ test('a hybrid link counts as slow until it has been fast', () => {
   }
 });
 
-test('an internet link always encodes, and a pinned datacenter link only for convergence', () => {
+test('an internet link always encodes pages, and a pinned datacenter link only to help convergence', () => {
   assert.equal(chosen({ mode: 'internet', networkBytesPerSec: 1180e6 }), 'mode at 1180');
   const pinned = { isPinned: true, networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 };
   assert.equal(chosen(pinned), 'raw');
   assert.equal(chosen({ ...pinned, isForced: true }), 'convergence at 30');
 });
 
-test('the network is probed only if its rate could change the choice', () => {
+test('the network is probed only if its rate could change whether pages are encoded', () => {
   const isProbed = (facts: Partial<EncodingFacts>): boolean =>
     isWorthProbing({ ...FRESH, ...facts });
   assert.ok(isProbed({}) && isProbed({ limitBytesPerSec: 500e6 }));

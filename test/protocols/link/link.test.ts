@@ -56,7 +56,7 @@ function refusalOf(effect: HandshakeEffect): string {
   return effect.type === 'refused' ? `${effect.error.code}: ${effect.error.message}` : '';
 }
 
-test('two nodes of one version agree, and each learns where the other takes bulk streams', () => {
+test("two hosts of the same version complete the handshake and learn each other's bulk stream address", () => {
   const a = new LinkHandshake(base);
   const b = new LinkHandshake({ ...base, nodeId: 'b', peer: 'a', features: ['lz4'] });
   const [said] = a.step({ type: 'start' });
@@ -74,7 +74,7 @@ test('two nodes of one version agree, and each learns where the other takes bulk
   });
 });
 
-test('the highest common version is used, and no common one is refused on both sides', () => {
+test('the highest common protocol version is used, and both sides refuse the link if there is none', () => {
   const newer = judge({ versionMin: 1, versionMax: 9 });
   assert.ok(newer.type === 'established' && newer.agreement.version === 1);
   assert.match(refusalOf(judge({ versionMin: 2, versionMax: 9 })), /ERR_DWCP_VERSION.*2 to 9/);
@@ -98,7 +98,7 @@ test('fields that this version does not know are tolerated', () => {
   assert.equal(judge(dwcp.LinkHello.decode(extended)).type, 'established');
 });
 
-test('a peer whose process is another one has restarted; a reconnected one has not', () => {
+test('a peer is reported as restarted if its process changed, but not if it only reconnected', () => {
   const restarted = (last: number): unknown => {
     const effect = judge({}, { lastPeerIncarnation: new Uint8Array(16).fill(last) });
     return effect.type === 'established' && effect.agreement.peerRestarted;
@@ -107,7 +107,7 @@ test('a peer whose process is another one has restarted; a reconnected one has n
   assert.equal(restarted(3), true);
 });
 
-test('a hello under another name, a second hello and a short incarnation are refused', () => {
+test('a hello with the wrong host name, a second hello and a too-short incarnation id are refused', () => {
   assert.match(refusalOf(judge({ node: 'c' })), /ERR_DWCP_IDENTITY/);
   assert.match(refusalOf(judge({ incarnation: new Uint8Array(3) })), /ERR_DWCP_PROTOCOL/);
   const handshake = new LinkHandshake(base);
@@ -124,7 +124,7 @@ const key = {
 const challenge = new Uint8Array(16).fill(6);
 const request = { node: 'b', streamIndex: 3, nonce: new Uint8Array(16).fill(7) };
 
-test('a join made with the secret is accepted, and its acceptance is proven too', () => {
+test('a stream join authenticated with the link secret is accepted, and the reply is authenticated too', () => {
   const join = makeJoin(key, challenge, request);
   assert.ok(join.length <= 256, `${join.length} bytes`);
   assert.equal(claimedNode(join), 'b');
@@ -135,7 +135,7 @@ test('a join made with the secret is accepted, and its acceptance is proven too'
   assert.equal(checkAccept(key, new Uint8Array(16), request.nonce, accept), false);
 });
 
-test('no join survives a flipped bit, another challenge, another peer or another secret', () => {
+test('a stream join is rejected with a flipped bit or the wrong challenge, peer or secret', () => {
   const join = makeJoin(key, challenge, request);
   for (let bit = 0; bit < join.length * 8; bit += 1) {
     const forged = Uint8Array.from(join);
@@ -149,7 +149,7 @@ test('no join survives a flipped bit, another challenge, another peer or another
   assert.equal(checkJoin(key, 'b', challenge, new Uint8Array(0)).ok, false);
 });
 
-test('what either side wants sealed is sealed, with the longer key; nothing is when neither wants it', () => {
+test('traffic is encrypted if either side asks for it, with the longer key, and otherwise is not', () => {
   const agreed = (ours: EncryptionPolicy, theirs: EncryptionPolicy): number | null => {
     const effect = judge(
       {
@@ -170,7 +170,7 @@ test('what either side wants sealed is sealed, with the longer key; nothing is w
   assert.equal(agreed('aes-256-gcm', 'aes-128-gcm'), 256);
 });
 
-test('a peer that cannot seal is refused by that name, and so is one whose fresh bytes are missing', () => {
+test('a peer that lacks an encryption feature is refused with its name, and one without a valid nonce is refused too', () => {
   const wish = { features: SEALING_FEATURES, requiredFeatures: requiredBy('aes-256-gcm') };
   assert.match(refusalOf(judge({}, wish)), /ERR_DWCP_FEATURE: b lacks the feature "sealed-bulk"/);
   const half = { optionalFeatures: ['sealed-bulk'], keyRandom: new Uint8Array(32) };
@@ -206,7 +206,7 @@ function secretsOfA(over: Partial<KeyInput> = {}): string[] {
   return [made.sendSecret, made.receiveSecret].map((secret) => Buffer.from(secret).toString('hex'));
 }
 
-test("what one side sends with is what the other one receives with, and it is Node's own HKDF", () => {
+test("one side's send key is the other's receive key, and matches Node's HKDF", () => {
   const [send, receive] = secretsOfA();
   assert.deepEqual(secretsOfA({ sealing: ofB, nodeId: 'b', peer: 'a' }), [receive, send]);
   const salt = Buffer.concat([randomOfA, randomOfB]);
@@ -215,7 +215,7 @@ test("what one side sends with is what the other one receives with, and it is No
   assert.equal(send, Buffer.from(wanted).toString('hex'));
 });
 
-test('another channel, other fresh bytes of either side, another peer or size means other secrets, and each way has its own', () => {
+test("derived keys differ by channel, either side's nonce, peer, key size and direction", () => {
   const one = (byte: number): Uint8Array => new Uint8Array(32).fill(byte);
   const all = [
     secretsOfA(),

@@ -30,21 +30,21 @@ function drive(
   return decision;
 }
 
-test('a mode that was only assumed is left at once, one that was chosen lasts a minute', () => {
+test('an assumed link mode can change immediately, while a chosen mode is kept for a minute', () => {
   const governor = new ModeGovernor('datacenter');
   assert.equal(drive(governor, 0, view('internet'))?.to, 'internet');
   assert.equal(drive(governor, 59 * SECOND_US, view('datacenter')), null);
   assert.equal(drive(governor, 60 * SECOND_US, view('datacenter'))?.to, 'datacenter');
 });
 
-test('after a change that failed it waits before it tries again', () => {
+test('a failed mode change is retried only after a delay', () => {
   const governor = new ModeGovernor('datacenter');
   governor.failed(0);
   assert.equal(drive(governor, 29 * SECOND_US, view('internet')), null);
   assert.equal(drive(governor, 30 * SECOND_US, view('internet'))?.to, 'internet');
 });
 
-test('an operator is obeyed at once, from either side, and the more cautious of two', () => {
+test('a mode forced on either side applies immediately, and the more conservative of two wins', () => {
   const governor = new ModeGovernor('datacenter');
   drive(governor, 0, view('hybrid'));
   const forced = drive(governor, 1, view('datacenter', 'internet'));
@@ -55,7 +55,7 @@ test('an operator is obeyed at once, from either side, and the more cautious of 
   assert.equal(drive(governor, 5, view('internet', 'hybrid')), null, 'it is there already');
 });
 
-test('a way is as bad as its worse direction', () => {
+test("a link's mode follows the worse of its two directions", () => {
   const governor = new ModeGovernor('hybrid');
   const decision = governor.decide(0, view('datacenter'), view('internet'));
   assert.equal(decision?.to, 'internet');
@@ -63,7 +63,7 @@ test('a way is as bad as its worse direction', () => {
   assert.equal(governor.decide(0, view('datacenter'), view('hybrid')), null);
 });
 
-test('however a link flaps, it changes at most so often in any minute, and stays as long as it must', () => {
+test('a flapping link respects the limit on mode changes per minute and the minimum time in a mode', () => {
   const verdicts = fc.array(
     fc.record({
       waitUs: fc.nat(20 * SECOND_US),

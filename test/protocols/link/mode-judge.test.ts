@@ -18,7 +18,7 @@ function sampleOf(atUs: number, rttUs: Bounds, bytesPerSec: Bounds): PathSample 
   return { atUs, rttUs, bytesPerSec, lossShare: null, jitterUs: null };
 }
 
-test('a near and wide way is a datacenter, a far or narrow one the internet, the rest hybrid', () => {
+test('a low-latency, fast path is classed as datacenter, a distant or slow one as internet, others as hybrid', () => {
   for (const current of LINK_MODES) {
     const judged = (rttMs: number, rate: number): LinkMode | null => {
       const way = { rttUs: exactly(rttMs * 1000), bytesPerSec: exactly(rate) };
@@ -32,7 +32,7 @@ test('a near and wide way is a datacenter, a far or narrow one the internet, the
   }
 });
 
-test('a rate that nobody tried is not held against a link', () => {
+test("an unmeasured rate does not downgrade a link's mode", () => {
   const near = { rttUs: exactly(1000), bytesPerSec: atLeast(1000) };
   for (const current of LINK_MODES) assert.equal(classify(near, current, FLAT), null);
   const between = { rttUs: exactly(30_000), bytesPerSec: UNKNOWN };
@@ -43,12 +43,12 @@ test('a rate that nobody tried is not held against a link', () => {
   for (const current of LINK_MODES) assert.equal(classify(far, current, FLAT), 'internet');
 });
 
-test('a round trip that our own queues made long sends no link to the internet', () => {
+test("round-trip time inflated by the sender's own queues does not put a link in internet mode", () => {
   const queued = { rttUs: { least: 500, most: 80_000 }, bytesPerSec: exactly(4 * GBIT) };
   for (const current of LINK_MODES) assert.equal(classify(queued, current, FLAT), null);
 });
 
-test('to leave a mode takes a fifth more than its threshold', () => {
+test('leaving a mode requires crossing its threshold by 20 %', () => {
   const way = (rttMs: number, rate: number) => ({
     rttUs: exactly(rttMs * 1000),
     bytesPerSec: exactly(rate),
@@ -71,7 +71,7 @@ function judgeOf(rttsMs: readonly number[]): ModeJudge {
   return judge;
 }
 
-test('a verdict needs a full window, of which seven tenths agree', () => {
+test('a mode verdict needs a full window of samples, of which 70 % agree', () => {
   assert.equal(judgeOf(Array(9).fill(80)).verdict('datacenter'), null);
   assert.equal(judgeOf(Array(10).fill(80)).verdict('datacenter')?.mode, 'internet');
   const mixed = (far: number): number[] => [...Array(10 - far).fill(30), ...Array(far).fill(80)];
@@ -79,14 +79,14 @@ test('a verdict needs a full window, of which seven tenths agree', () => {
   assert.equal(judgeOf(mixed(6)).verdict('datacenter'), null, 'six of ten');
 });
 
-test('a verdict says since when the samples agree, and on what', () => {
+test('a mode verdict reports what the samples agree on and since when', () => {
   const verdict = judgeOf([...Array(3).fill(30), ...Array(7).fill(80)]).verdict('datacenter');
   assert.equal(verdict?.sinceUs, 3000);
   assert.equal(verdict?.confidence, 0.7);
   assert.match(verdict?.reason ?? '', /round trip 80\.0 ms, rate unknown/);
 });
 
-test('samples that say nothing push out none that do, and old ones are forgotten', () => {
+test('uninformative samples do not displace informative ones, and old samples expire', () => {
   const judge = judgeOf(Array(10).fill(80));
   for (let index = 0; index < 20; index += 1) judge.add(sampleOf(20_000, UNKNOWN, UNKNOWN));
   assert.equal(judge.verdict('datacenter')?.mode, 'internet');
@@ -94,7 +94,7 @@ test('samples that say nothing push out none that do, and old ones are forgotten
   assert.equal(judge.verdict('datacenter'), null, 'one sample of now is no window');
 });
 
-test('outliers below a half move no median, whatever they are', () => {
+test('outliers in fewer than half of the samples do not change the median', () => {
   fc.assert(
     fc.property(fc.array(fc.nat(2_000_000), { minLength: 3, maxLength: 3 }), (outliers) => {
       const judge = judgeOf([...Array(7).fill(80)]);

@@ -35,11 +35,11 @@ function second(growth: Partial<BulkPathFacts>, more: Partial<PathInput> = {}): 
   return meter.sample({ ...given, nowUs: SECOND_US, facts: { ...NOTHING, ...growth } });
 }
 
-test('a link that was full for all of the time bounds its rate from both sides', () => {
+test('a link saturated for the whole interval gives a lower and an upper bound on its rate', () => {
   assert.deepEqual(second(BUSY)?.bytesPerSec, { least: 50e6, most: 50e6 });
 });
 
-test('what held the sender back is no evidence of a slow way', () => {
+test('an interval limited by the sender is not evidence of a slow network path', () => {
   const only = { least: 50e6, most: null };
   const idle = second({ ...BUSY, idlePulls: 1 });
   assert.deepEqual(idle?.bytesPerSec, only, 'it found nothing to send');
@@ -51,7 +51,7 @@ test('what held the sender back is no evidence of a slow way', () => {
   assert.deepEqual(paced?.bytesPerSec, only, 'its operator limited it');
 });
 
-test('an idle link knows nothing of its rate, and its round trip from pings alone', () => {
+test('an idle link yields no rate estimate, and takes its round-trip time from pings only', () => {
   const silent = second({});
   assert.deepEqual(silent?.bytesPerSec, { least: null, most: null });
   assert.deepEqual(
@@ -62,18 +62,18 @@ test('an idle link knows nothing of its rate, and its round trip from pings alon
   assert.deepEqual(second({}, { pingUs: 700 })?.rttUs, { least: 700, most: 700 });
 });
 
-test('under our own load a round trip only says that the way is not longer', () => {
+test("round-trip time measured under the link's own load is only an upper bound", () => {
   assert.deepEqual(second(BUSY)?.rttUs, { least: 20_000, most: 30_000 });
   const light = second({ ...BUSY, idlePulls: 5 });
   assert.deepEqual(light?.rttUs, { least: 30_000, most: 30_000 });
 });
 
-test('loss is what was sent again of what was sent', () => {
+test('loss is the share of sent data that was retransmitted', () => {
   assert.equal(second(BUSY)?.lossShare, 0.01);
   assert.equal(second({})?.lossShare, null);
 });
 
-test('an interval in which a stream came, went, or began again says nothing', () => {
+test('an interval in which a stream opened, closed or restarted yields no measurement', () => {
   assert.equal(second({ ...BUSY, streams: 5 }), null);
   assert.equal(second({ ...BUSY, ackedBytes: -1 }), null);
   assert.equal(second({ ...BUSY, segmentsSent: -1 }), null);

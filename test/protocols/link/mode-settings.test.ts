@@ -5,7 +5,7 @@ import { settingsOf } from '../../../src/protocols/link/mode-settings.ts';
 
 const AUTO = { streams: 'auto', congestionControl: 'auto', chunkBytes: 'auto' } as const;
 
-test('every mode starts inside of its own bounds, with whole pages per chunk', () => {
+test("each mode's initial settings are within its bounds, with whole pages per chunk", () => {
   for (const mode of LINK_MODES) {
     const { streams, chunk } = settingsOf(mode, AUTO);
     assert.ok(streams.min <= streams.start && streams.start <= streams.max, mode);
@@ -14,7 +14,7 @@ test('every mode starts inside of its own bounds, with whole pages per chunk', (
   }
 });
 
-test('longer ways get smaller chunks and more patience', () => {
+test('modes for longer network paths use smaller chunks and longer timeouts', () => {
   const [near, between, far] = LINK_MODES.map((mode) => settingsOf(mode, AUTO));
   assert.ok(near && between && far);
   assert.ok(near.chunk.startBytes > between.chunk.startBytes);
@@ -26,7 +26,7 @@ test('longer ways get smaller chunks and more patience', () => {
   );
 });
 
-test('what the operator fixed stays as it is in every mode', () => {
+test('settings pinned by the operator are the same in every mode', () => {
   const asked = { streams: 3, congestionControl: 'reno', chunkBytes: 65_536 } as const;
   for (const mode of LINK_MODES) {
     const { streams, chunk, congestionControl } = settingsOf(mode, asked);

@@ -73,7 +73,7 @@ function deliver(lead: Side, follow: Side): void {
   lead.run({ type: 'answered', nowUs: 0, attempt: answer.attempt, error: answer.error });
 }
 
-test('both sides take every step in order, and then agree', () => {
+test('both sides run every step of a mode switch in order and end in the same mode', () => {
   const [lead, follow] = [new Side(), new Side()];
   begin(lead);
   assert.deepEqual(
@@ -89,7 +89,7 @@ test('both sides take every step in order, and then agree', () => {
   assert.ok(lead.core.isSteady && follow.core.isSteady);
 });
 
-test('whichever step fails, those before it are taken back in reverse and the peer hears nothing', () => {
+test('if a step fails locally, earlier steps are rolled back in reverse and the peer is not notified', () => {
   for (const [index, step] of MODE_STEPS.entries()) {
     const lead = new Side();
     lead.fails = { step, mode: 'internet', times: 1 };
@@ -106,7 +106,7 @@ test('whichever step fails, those before it are taken back in reverse and the pe
   }
 });
 
-test('a step that fails at the peer takes everything back on both sides', () => {
+test('if a step fails at the peer, the mode switch is rolled back on both sides', () => {
   for (const step of MODE_STEPS) {
     const [lead, follow] = [new Side(), new Side()];
     follow.fails = { step, mode: 'internet', times: 1 };
@@ -120,7 +120,7 @@ test('a step that fails at the peer takes everything back on both sides', () => 
   }
 });
 
-test('a peer that does not answer in time is told to go back, though it may have changed', () => {
+test('a peer that does not reply in time is told to roll back, since it may have switched', () => {
   const [lead, follow] = [new Side(), new Side()];
   begin(lead);
   const first = lead.take('tell');
@@ -133,7 +133,7 @@ test('a peer that does not answer in time is told to go back, though it may have
   assert.deepEqual([lead.modes(), follow.modes()], [['datacenter'], ['datacenter']]);
 });
 
-test('what can neither be done nor taken back begins the link again', () => {
+test('a mode switch that can be neither completed nor rolled back restarts the link', () => {
   const lead = new Side();
   lead.fails = { step: 'codecs', mode: 'internet', times: 1 };
   const failing = lead.run.bind(lead);
@@ -146,7 +146,7 @@ test('what can neither be done nor taken back begins the link again', () => {
   assert.deepEqual(lead.outcomes(), ['restart']);
 });
 
-test('a link that was lost half way is told its mode again, and both sides are in it', () => {
+test('after a link is lost during a mode switch, the mode is sent again and both sides agree on it', () => {
   const [lead, follow] = [new Side(), new Side()];
   begin(lead);
   lead.take('tell');

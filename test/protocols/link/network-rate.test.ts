@@ -27,7 +27,7 @@ test("a probe is misled neither by slow start, nor by one stall, nor by a shaper
   assert.equal(probed(...earlier, ...later, 119, 102).bytesPerSec, 119e6);
 });
 
-test('a part of a probe can show a slow network, but never a fast one', () => {
+test('a partial probe can show that the network is slow, but never that it is fast', () => {
   const after = (nowMs: number, ...megabytes: readonly number[]): string => {
     const network = new NetworkRate();
     const progress = { deliveredBytes: 1e6, rates: megabytes.map((rate) => rate * 1e6) };
@@ -50,7 +50,7 @@ test('a rate is trusted for ten minutes after transfers last confirmed it', () =
   assert.deepEqual([network.bytesPerSec, network.isTrusted(10 * MINUTE_US)], [118e6, true]);
 });
 
-test('only a steady, saturated link lowers the rate, and that asks for a probe', () => {
+test('only a steady, saturated link lowers the rate estimate, which also triggers a probe', () => {
   const network = probed(5000);
   sample(network, false, 100, 100, 100);
   sample(network, true, 60, 150, 90);
@@ -59,7 +59,7 @@ test('only a steady, saturated link lowers the rate, and that asks for a probe',
   assert.deepEqual([network.bytesPerSec, network.isTrusted(MINUTE_US)], [95e6, false]);
 });
 
-test('a link that carries more than its rate twice raises it, and one burst does not', () => {
+test('the rate estimate rises when the link exceeds it twice, but not after a single burst', () => {
   const network = probed(30);
   sample(network, false, 20, 90, 25);
   assert.equal(network.bytesPerSec, 30e6);
@@ -67,7 +67,7 @@ test('a link that carries more than its rate twice raises it, and one burst does
   assert.deepEqual([network.bytesPerSec, network.isTrusted(MINUTE_US)], [70e6, false]);
 });
 
-test('a link with little to send is not taken for slow', () => {
+test('a link with little to send is not estimated as slow', () => {
   const network = new NetworkRate();
   sample(network, false, 5, 5, 5);
   assert.equal(network.bytesPerSec, null);

@@ -41,7 +41,7 @@ function copyOf(machine: OwnershipMachine): OwnershipMachine {
   return copy;
 }
 
-test('before the upgrade a batch is answered like bytes that an older release cannot decode', () => {
+test('before the format upgrade, a batch gets the same result as a command that an older release cannot decode', () => {
   const { machine } = new LoggedVm('pbft', false);
   const before = machine.encode();
   const bytes = encodeCommand(batch('a', put('k', '1')));
@@ -51,7 +51,7 @@ test('before the upgrade a batch is answered like bytes that an older release ca
   assert.deepEqual(machine.encode(), before);
 });
 
-test('a repeated or overtaken batch changes nothing, even in the next era', () => {
+test('a duplicate or superseded batch changes nothing, even after a change of consensus protocol', () => {
   const { machine } = new LoggedVm();
   const [late, first] = [batch('a', put('k', 'late')), batch('a', put('k', '1'), put('k', '2', 0))];
   assert.deepEqual(run(machine, first), ['written 1', 'conflict 1']);
@@ -67,7 +67,7 @@ test('a repeated or overtaken batch changes nothing, even in the next era', () =
   assert.deepEqual(run(next, restarted), ['written 3']);
 });
 
-test('a host that was removed cannot write, and counts its batches from 1 when it is back', () => {
+test('a removed host cannot write, and numbers its batches from 1 after it rejoins', () => {
   const log = new LoggedVm();
   run(log.machine, { ...batch('d'), sequence: 1000 });
   log.must({ type: 'dismiss', host: 'd', isFenced: false });
@@ -101,7 +101,7 @@ test('a snapshot reports its net changes in the order of the log', () => {
   assert.deepEqual(changes, ['gone undefined', 'new 5', 'again 6']);
 });
 
-test("the embedder's quota and that of VM definitions are independent", () => {
+test('the storage quotas for application documents and for VM definitions are independent', () => {
   const log = new LoggedVm();
   const define = (at: number) =>
     log.apply({
@@ -161,7 +161,7 @@ test('under PBFT a write takes effect when f + 1 voters have submitted it', () =
   assert.deepEqual(run(machine, batch('b', put(key, null))), ['written 0']);
 });
 
-test('a batch beyond the limits is malformed', () => {
+test('a batch that exceeds the limits is rejected as malformed', () => {
   const { keyBytes, textBytes, writesPerBatch } = COLLECTION_LIMITS;
   for (const writes of [
     [put('k'.repeat(keyBytes + 1), '1')],
@@ -197,7 +197,7 @@ test('damaged batches never break the state machine or its snapshots', () => {
   );
 });
 
-test('the queue keeps a batch until it is closed, and drops withdrawn calls', () => {
+test('the queue keeps a batch until it is closed, and drops cancelled calls', () => {
   const queue = new CallQueue<{ write: DocumentWrite | null }>();
   const large = () => ({ write: put('k', 'x'.repeat(60_000)) });
   const [first, withdrawn, read, second, third] = [

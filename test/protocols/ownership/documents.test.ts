@@ -36,7 +36,7 @@ function contentsOf({ documents }: OwnershipMachine): readonly unknown[] {
   ]);
 }
 
-test('until every founder is upgraded, a document is to the log what unknown bytes are', () => {
+test('until every initial voter is upgraded, the log treats a document write as an unknown command', () => {
   const machine = bootstrapped('raft', ['a', 'b']);
   machine.apply({ type: 'begin', host: 'c', bootCount: 1, nonce: 'c0ffee' });
   assert.deepEqual(machine.notUpgraded(), ['c', 'd']);
@@ -52,14 +52,14 @@ test('until every founder is upgraded, a document is to the log what unknown byt
   assert.deepEqual(machine.encode(), before);
 });
 
-test('beside a host of the first version no other host leaves, but that host may', () => {
+test('while a host of the first release is a member, only that host can be removed', () => {
   const machine = bootstrapped('raft', ['a', 'b', 'c']);
   machine.apply({ type: 'begin', host: 'd', bootCount: 1, nonce: 'c0ffee' });
   const dismiss = (host: string) => ({ type: 'dismiss', host, isFenced: false }) as const;
   assert.equal(answers(machine, dismiss('c'), dismiss('d'), dismiss('c')), 'unknownVm ok ok');
 });
 
-test('of two changes to one revision the first wins, and notes belong to their revision', () => {
+test('of two writes to the same revision the first wins, and notes are tied to their revision', () => {
   const machine = bootstrapped('raft');
   const note = { type: 'annotate', host: 'a', key: 'k', revision: 1, note: 'n' } as const;
   assert.equal(answers(machine, put('a', 0, 'x'), put('b', 0, 'y')), 'ok otherRevision');
@@ -77,7 +77,7 @@ test('under PBFT no single voter writes or removes a document', () => {
   assert.equal(answers(machine, put('d', 1, 'y'), put('d', 1, null)), 'notVouched notVouched');
 });
 
-test('documents are bounded, and a voter crowds out only its own drafts', () => {
+test("document storage is bounded, and a voter's drafts evict only its own drafts", () => {
   const flood = Array.from({ length: 150 }, (_, at) => put('d', 0, 'x'.repeat(60_000), `${at}`));
   const [raft, pbft] = [bootstrapped('raft'), bootstrapped('pbft')];
   assert.match(answers(raft, ...flood, put('a', 1, null, '0'), ...flood.slice(-1)), /full ok ok$/);

@@ -10,7 +10,7 @@ import { image, LoggedVm, VM } from './logged-vm.ts';
 
 const historyOf = ({ machine }: LoggedVm) => machine.histories.get(VM) ?? assert.fail('no history');
 
-test('before the upgrade entry, reports and marked migrations are answered like unknown bytes', () => {
+test('before the format upgrade, reports and marked migrations are treated as unknown commands', () => {
   const log = new LoggedVm('raft', false);
   log.must({ type: 'register', vm: VM, host: 'a' });
   const before = log.machine.encode();
@@ -47,7 +47,7 @@ test('a stopped VM keeps its last epoch and its images, also through a snapshot 
   );
 });
 
-test('only the last owner reports, also after the stop, and a repeated report changes nothing', () => {
+test("only a VM's last owner may report on it, also after it stops, and a duplicate report changes nothing", () => {
   const log = new LoggedVm().start('a', image('/a/db'));
   const report = { type: 'ran', ...log.run, images: [image('/a/top')] } as const;
   assert.equal(log.apply({ ...report, host: 'b' }), 'otherOwner');
@@ -59,7 +59,7 @@ test('only the last owner reports, also after the stop, and a repeated report ch
   assert.equal(log.apply(report), 'otherEpoch');
 });
 
-test('a host stays while it has the last frozen copy, or the disks of a defined VM', () => {
+test("a host cannot be removed while it has a VM's last frozen copy, or the disks of a defined VM", () => {
   const log = new LoggedVm().start('a', image('/a/db')).migrate('b', true);
   const dismiss = (host: string, isFenced = false) =>
     log.apply({ type: 'dismiss', host, isFenced });
@@ -75,7 +75,7 @@ test('a host stays while it has the last frozen copy, or the disks of a defined 
   assert.equal(dismiss('b', true), 'ok');
 });
 
-test('a claim that names no host is ambiguous until the host of the last claim has started again', () => {
+test('a claim that names no host is ambiguous until the host that lost the previous claim has restarted', () => {
   const log = new LoggedVm().start('a').claim('b').stop().start('b').migrate('c');
   const refusal = () => {
     const entry = log.machine.get(VM) ?? assert.fail();
@@ -87,7 +87,7 @@ test('a claim that names no host is ambiguous until the host of the last claim h
   assert.equal(refusal(), null);
 });
 
-test('a note from before the start does not vouch that a VM is off once the log knows that it ran', () => {
+test('a local record from before a start no longer proves that a VM is off once the log shows that it ran', () => {
   const log = new LoggedVm().start('a').claim('b');
   const verdict = () => {
     const entry = log.machine.get(VM) ?? assert.fail();
@@ -98,7 +98,7 @@ test('a note from before the start does not vouch that a VM is off once the log 
   assert.equal(verdict(), 'mayRun');
 });
 
-test('histories are bounded: unused ones go, and images without room count as unreported', () => {
+test('VM histories are bounded: unused ones are evicted, and images that do not fit count as unreported', () => {
   const limits = { unusedMax: 2, vmImagesSizeMax: 200, imagesSizeMax: 300 };
   const histories = new VmHistories((vm) => vm === 'used', limits);
   const report = (vm: string, length: number) =>

@@ -39,8 +39,8 @@ function seats({ hosts }: OwnershipMachine): string {
     .join(', ');
 }
 
-describe('the hosts of a group', () => {
-  it('are its founders, by their places, and written as the first version wrote them', () => {
+describe('the hosts of a cluster', () => {
+  it('start as the initial voters, numbered by position and encoded as in the first release', () => {
     const machine = bootstrapped(register);
     assert.equal(seats(machine), 'a1 voter, b2 voter, c3 voter');
     const first = new OwnershipMachine();
@@ -51,7 +51,7 @@ describe('the hosts of a group', () => {
     assert.equal(seats(opened), 'a1 voter, b2 voter, c3 voter');
   });
 
-  it('join without a vote, learn, and vote, under a number that nobody had', () => {
+  it('join without a vote, become learners and then voters, under an id that was never used', () => {
     const machine = bootstrapped({ type: 'join', host: 'd' });
     assert.equal(refusal(machine, vote('d')), 'otherSeat');
     assert.equal(seats(machine), 'a1 voter, b2 voter, c3 voter, d4 none');
@@ -62,7 +62,7 @@ describe('the hosts of a group', () => {
     assert.equal(seats(machine), 'a1 voter, b5 none, c3 voter, d4 voter');
   });
 
-  it('are needed while they own a VM or await one, unless they are fenced', () => {
+  it("cannot be removed while they own a VM or are a migration's destination, unless they are fenced", () => {
     const machine = bootstrapped(register, {
       type: 'prepare',
       vm: 'vm1',
@@ -78,7 +78,7 @@ describe('the hosts of a group', () => {
     assert.equal(refusal(machine, claim), null);
   });
 
-  it('have no word any more once they are dismissed, and nothing is given to them', () => {
+  it('can neither submit commands nor be given VMs once they are removed', () => {
     const machine = bootstrapped(register, dismiss('c'));
     const before = machine.encode();
     const late: readonly OwnershipCommand[] = [
@@ -93,7 +93,7 @@ describe('the hosts of a group', () => {
     assert.equal(machine.hosts.hostOf(3), 'c', 'the core may count on it for a moment');
   });
 
-  it('swap a vote in one entry, and never give up the last one', () => {
+  it('transfer a vote in one log entry, and never remove the last voter', () => {
     const machine = bootstrapped({ type: 'join', host: 'd' }, learner('d', 'a'), vote('d'));
     assert.equal(seats(machine), 'b2 voter, c3 voter, d4 voter');
     machine.apply(dismiss('b'));
@@ -101,7 +101,7 @@ describe('the hosts of a group', () => {
     assert.equal(refusal(machine, dismiss('d')), 'lastVoter');
   });
 
-  it('are the same after a snapshot', () => {
+  it('are unchanged after a restore from a snapshot', () => {
     const machine = bootstrapped({ type: 'join', host: 'd' }, learner('d', 'b'), dismiss('c'));
     const restored = new OwnershipMachine({ initialVoters: ['a', 'b', 'c'] });
     restored.restore(machine.encode());

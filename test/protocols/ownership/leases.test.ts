@@ -76,7 +76,7 @@ function assertUnknown(machine: OwnershipMachine, unknown: LeaseCommand | BatchC
   assert.deepEqual(machine.encode(), before);
 }
 
-test('of all the terms that ever began, only the latest can write, and only until it ends', () => {
+test('only the latest term of a lease can write, and only until it ends', () => {
   const verb = fc.constantFrom('acquire', 'stale', 'renew', 'release', 'restart', 'snapshot');
   const step = fc.tuple(verb, fc.constantFrom('a', 'b', 'c'));
   fc.assert(
@@ -114,14 +114,14 @@ test('of all the terms that ever began, only the latest can write, and only unti
   );
 });
 
-test('a lost lease is told from a conflict, and one of another cluster is lost', () => {
+test('a lost lease is distinguished from a write conflict, and a lease from another cluster counts as lost', () => {
   const { machine } = new LoggedVm();
   const lease = acquire(machine, 'a');
   assert.equal(write(machine, lease, 7), 'conflict');
   assert.equal(write(machine, { ...lease, cluster: 'cd'.repeat(16) }, 7), 'leaseLost');
 });
 
-test('a command that is repeated, or comes from before a restart, changes no later term', () => {
+test('a duplicate command, or one from before a restart, does not affect a later lease term', () => {
   const { machine } = new LoggedVm();
   const first = takeOver(machine, 'a');
   const release = command(machine, 'a', { type: 'release', name: 'job' });
@@ -134,7 +134,7 @@ test('a command that is repeated, or comes from before a restart, changes no lat
   assert.equal(machine.leases.holderOf('job'), null);
 });
 
-test('the removal of the holder ends its term, but candidates still have a lease to wait for', () => {
+test("removing the holder's host ends its lease term, but the lease remains for candidates to wait on", () => {
   const log = new LoggedVm();
   const lease = acquire(log.machine, 'a');
   log.must({ type: 'dismiss', host: 'a', isFenced: false });
@@ -142,7 +142,7 @@ test('the removal of the holder ends its term, but candidates still have a lease
   assert.equal(log.machine.leases.get('job')?.ttlMs, 1000);
 });
 
-test('after a forced recovery every term is over, and tokens exceed those of the lost log', () => {
+test('a forced recovery ends every lease term, and new tokens exceed those of the lost log', () => {
   const { machine: lost } = new LoggedVm();
   const unused = copyOf(lost);
   const known = acquire(lost, 'a');
@@ -161,7 +161,7 @@ test('after a forced recovery every term is over, and tokens exceed those of the
   }
 });
 
-test('leases begin at one entry once every host supports them, and then bar older releases', () => {
+test('leases are enabled by one log entry once every host supports them, and older releases are then refused', () => {
   const { machine } = new LoggedVm();
   const cluster = machine.upgrade.identity ?? '';
   assert.ok(begin(machine, 'b', false));
@@ -177,7 +177,7 @@ test('leases begin at one entry once every host supports them, and then bar olde
   assert.deepEqual([machine.upgrade.format, machine.leases.get('job')], [4, null]);
 });
 
-test('a host of data format 4 gets a link only until leases have begun', () => {
+test('a host with data format 4 can connect only until leases are enabled', () => {
   const { machine } = new LoggedVm();
   const log = new AppliedLog({ initialVoters: machine.hosts.initialVoters }, () => {});
   log.machine.restore(machine.encode());
@@ -201,11 +201,11 @@ test('a host of data format 4 gets a link only until leases have begun', () => {
   assert.deepEqual([gate.refusalOf('b')?.code, gate.refusalOf('c')], ['ERR_DWCP_VERSION', null]);
 });
 
-test('a nonce with the mark of leases still gives a cluster its id', () => {
+test('a valid cluster id is derived from a nonce that carries the lease support marker', () => {
   assert.ok(isIdentity(identityFrom(nonceOf('a'.repeat(16), 'b'.repeat(16)))));
 });
 
-test('a guard trails the batch, where an older release finds it malformed', () => {
+test('a lease guard is encoded after the batch, so an older release rejects the batch as malformed', () => {
   const batch = guarded({ name: 'job', token: 1, cluster: 'c' });
   const writes = batch.writes.map(({ ifHeld: _, ...plain }) => plain);
   const [bytes, plainBytes] = [encodeCommand(batch), encodeCommand({ ...batch, writes })];
@@ -214,13 +214,13 @@ test('a guard trails the batch, where an older release finds it malformed', () =
   assert.equal(decodeCommand(Uint8Array.of(...plainBytes, 0, 0)), null);
 });
 
-test('under PBFT the log gives no lease', () => {
+test('under PBFT the log grants no leases', () => {
   const log = new LoggedVm('pbft');
   assert.equal(log.apply(takeOver(log.machine, 'a')), 'notVouched');
   assert.equal(log.machine.upgrade.format, 4);
 });
 
-test('the number of leases is limited, and a revoked one makes room', () => {
+test('the number of leases is limited, and revoking one frees a slot', () => {
   const { machine } = new LoggedVm();
   for (let at = 0; at < LEASE_LIMITS.leases; at += 1) acquire(machine, at ? 'a' : 'b', `${at}`);
   machine.apply(takeOver(machine, 'c'));

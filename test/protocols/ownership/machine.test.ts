@@ -58,7 +58,7 @@ describe('a VM in the ownership log', () => {
     assert.deepEqual(machine.apply(register), { ok: true, vm: now });
   });
 
-  it('belongs to the destination under the next epoch once the migration is committed', () => {
+  it('belongs to the destination in the next epoch once the migration is committed', () => {
     const machine = after(register, prepare, commit);
     assert.deepEqual(machine.get('vm1'), {
       vm: 'vm1',
@@ -82,7 +82,7 @@ describe('a VM in the ownership log', () => {
     assert.equal(machine.get('vm1')?.owner, 'b');
   });
 
-  it('is committed to nobody but the destination that was prepared', () => {
+  it('can be committed only to the destination that was prepared', () => {
     const machine = after(register, prepare);
     assert.equal(refusal(machine, { ...commit, host: 'c' } as OwnershipCommand), 'notDestination');
     const other = { ...commit, migrationId: 'm2' } as OwnershipCommand;
@@ -93,7 +93,7 @@ describe('a VM in the ownership log', () => {
     assert.equal(refusal(new OwnershipMachine(), commit), 'unknownVm');
   });
 
-  it('takes one migration at a time, from its owner, under its epoch, to another host', () => {
+  it('allows one migration at a time, from its owner, in its current epoch, to another host', () => {
     const machine = after(register, prepare);
     const second = { ...prepare, migrationId: 'm2' } as OwnershipCommand;
     assert.equal(refusal(machine, second), 'migrationPrepared');
@@ -103,19 +103,19 @@ describe('a VM in the ownership log', () => {
     assert.equal(refusal(fresh, { ...prepare, to: 'a' } as OwnershipCommand), 'sameHost');
   });
 
-  it('can be aborted by either side and by nobody else', () => {
+  it('can have its migration aborted only by the source or the destination', () => {
     assert.equal(after(register, prepare, { ...abort, host: 'b' }).get('vm1')?.migration, null);
     const machine = after(register, prepare);
     assert.equal(refusal(machine, { ...abort, host: 'c' } as OwnershipCommand), 'notDestination');
   });
 
-  it('never prepares a migration that its owner aborted before the log had it', () => {
+  it('is never prepared for a migration that its owner aborted before the log recorded it', () => {
     const machine = after(register, abort);
     assert.equal(refusal(machine, prepare), 'migrationDecided');
     assert.equal(refusal(after(register), { ...abort, host: 'b' }), 'otherMigration');
   });
 
-  it('answers every command that is proposed again as it did the first time', () => {
+  it('returns the original result for every command that is proposed again', () => {
     for (const history of [
       [register],
       [register, prepare],
@@ -135,7 +135,7 @@ describe('a VM in the ownership log', () => {
     }
   });
 
-  it('is unregistered by its owner, but not while a migration may still take it away', () => {
+  it('can be unregistered by its owner, but not while a migration may still commit', () => {
     const gone: OwnershipCommand = { type: 'unregister', vm: 'vm1', host: 'a', epoch: 1 };
     assert.equal(after(register, gone).get('vm1'), null);
     const machine = after(register, prepare);
@@ -144,13 +144,13 @@ describe('a VM in the ownership log', () => {
     assert.equal(refusal(machine, { ...gone, epoch: 2 }), 'otherEpoch');
   });
 
-  it('begins above every epoch of a VM that is gone', () => {
+  it('starts at an epoch above all epochs of any removed VM', () => {
     const gone: OwnershipCommand = { type: 'unregister', vm: 'vm1', host: 'b', epoch: 2 };
     const machine = after(register, prepare, commit, gone, register);
     assert.equal(machine.get('vm1')?.epoch, 3);
   });
 
-  it('is claimed under the next epoch, and a migration from before cannot take it away', () => {
+  it('gets the next epoch when claimed, so that an earlier migration cannot commit', () => {
     const machine = after(register, prepare, claim);
     const by = { type: 'claimed', operator: 'olga', from: 'a' };
     const now = { vm: 'vm1', owner: 'c', epoch: 2, by, migration: null };
@@ -169,11 +169,11 @@ describe('a data directory in the ownership log', () => {
     nonce,
   });
 
-  it('begins one life after the other', () => {
+  it('records each boot with the next boot count', () => {
     assert.deepEqual(after(begin(1, 'x'), begin(2, 'y')).bootOf('a'), { bootCount: 2, nonce: 'y' });
   });
 
-  it('is refused as a copy when another one began that life, or a later one', () => {
+  it('is refused as a clone if another directory already recorded that boot count or a later one', () => {
     const machine = after(begin(1, 'x'), begin(2, 'y'));
     assert.equal(refusal(machine, begin(2, 'z')), 'clonedDirectory');
     assert.equal(refusal(machine, begin(1, 'x')), 'clonedDirectory');
@@ -181,7 +181,7 @@ describe('a data directory in the ownership log', () => {
 });
 
 describe('the tables of the ownership log', () => {
-  it('refuse what is more than they hold, and keep what they have', () => {
+  it('refuse entries beyond their capacity, and keep the existing ones', () => {
     const machine = new OwnershipMachine({ limits: { vms: 1, hosts: 1 } });
     machine.apply(register);
     machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: 'x' });
@@ -190,7 +190,7 @@ describe('the tables of the ownership log', () => {
     assert.equal(machine.apply({ type: 'begin', host: 'a', bootCount: 2, nonce: 'y' }).ok, true);
   });
 
-  it('tell of every change in order, of refusals nothing, and of a snapshot what it changed', () => {
+  it('notify of every change in order, of no refused command, and of the changes that a snapshot makes', () => {
     const told: (readonly [string, VmOwnership | null])[] = [];
     const machine = new OwnershipMachine({ onChange: (vm, now) => told.push([vm, now]) });
     for (const command of [register, register, prepare, commit, abort]) machine.apply(command);
@@ -214,7 +214,7 @@ describe('the tables of the ownership log', () => {
   });
 });
 
-it('a long reason goes into the log as far as it fits, and in whole characters', () => {
+it('a long reason is truncated at a character boundary to fit in the log', () => {
   const command = decodeCommand(
     encodeCommand({ ...abort, reason: `${'x'.repeat(254)}é` } as typeof abort),
   );

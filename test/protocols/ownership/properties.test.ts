@@ -37,8 +37,8 @@ const command: fc.Arbitrary<OwnershipCommand> = fc.oneof(
 const history = fc.array(command, { maxLength: 60 });
 const RUNS = { numRuns: 2000 };
 
-describe('any history of ownership', () => {
-  it('leaves two replicas with the same bytes, one of them restored from a snapshot on the way', () => {
+describe('any sequence of ownership commands', () => {
+  it('leaves two replicas byte-identical, even if one is restored from a snapshot midway', () => {
     fc.assert(
       fc.property(history, history, (before, after) => {
         const whole = new OwnershipMachine();
@@ -56,7 +56,7 @@ describe('any history of ownership', () => {
     );
   });
 
-  it('answers a repeated command as the first time, and changes nothing by it', () => {
+  it('returns the original result for a repeated command, and leaves the state unchanged', () => {
     fc.assert(
       fc.property(history, (commands) => {
         const machine = new OwnershipMachine();
@@ -71,7 +71,7 @@ describe('any history of ownership', () => {
     );
   });
 
-  it('never gives one epoch of a VM to two hosts, and lets no epoch fall', () => {
+  it('never gives one epoch of a VM to two hosts, and never decreases an epoch', () => {
     fc.assert(
       fc.property(history, (commands) => {
         const machine = new OwnershipMachine();
@@ -92,7 +92,7 @@ describe('any history of ownership', () => {
     );
   });
 
-  it('moves a VM only by a prepared migration to that host, or by an operator', () => {
+  it("changes a VM's owner only by a prepared migration to that host, or by an operator's claim", () => {
     fc.assert(
       fc.property(history, (commands) => {
         const machine = new OwnershipMachine();
@@ -138,8 +138,8 @@ describe('any history of ownership', () => {
   });
 });
 
-describe('bytes of ownership', () => {
-  it('carry every command and answer there and back', () => {
+describe('encoded ownership data', () => {
+  it('round-trips every command and result', () => {
     fc.assert(
       fc.property(history, (commands) => {
         const machine = new OwnershipMachine();
@@ -153,7 +153,7 @@ describe('bytes of ownership', () => {
     );
   });
 
-  it('have one encoding: what can be read is what would be written', () => {
+  it('is canonical: whatever decodes is encoded to the same bytes again', () => {
     const damaged = fc
       .tuple(command, fc.nat(), fc.integer({ min: 0, max: 255 }), fc.nat(3))
       .map(([one, at, value, cut]) => {
@@ -180,7 +180,7 @@ describe('bytes of ownership', () => {
     assert.ok(readable > 100 && refused > 100, `${readable} readable, ${refused} refused`);
   });
 
-  it('are the same whatever order brought the same state about', () => {
+  it('is identical for the same state, whatever order of commands produced it', () => {
     const names = fc.uniqueArray(fc.string({ maxLength: 20, unit: 'grapheme' }), { maxLength: 20 });
     fc.assert(
       fc.property(names, (vms) => {

@@ -28,7 +28,7 @@ function put(machine: OwnershipMachine, key: string, text: string): string {
   return answer.ok ? 'ok' : answer.code;
 }
 
-test('the limit stays at 8 Mi characters until the entry that begins format 4', () => {
+test('the document quota stays at 8 Mi characters until the log entry that enables format 4', () => {
   const first = mixed();
   // As in older releases, a document counts 300 more than its text, whatever its key and its bytes.
   assert.equal(put(first, 'wide', 'ü'.repeat(8 * MIB - 601)), 'ok');
@@ -44,7 +44,7 @@ test('the limit stays at 8 Mi characters until the entry that begins format 4', 
   }
 });
 
-test('format 4 holds 96 MiB, and beyond that a document may still shrink', () => {
+test('the document quota is 96 MiB in format 4, and a document may still shrink when it is exceeded', () => {
   const machine = mixed();
   upgradeB(machine);
   machine.apply(UPGRADE);
@@ -82,7 +82,7 @@ test('4,096 VMs may have an owner until the entry that begins format 4, and 8,19
   assert.equal(fill(), 8192);
 });
 
-test('a cluster with more than PBFT can carry may not switch to it', () => {
+test('a cluster whose state exceeds the size limit of PBFT cannot switch to PBFT', () => {
   const machine = new OwnershipMachine({ initialVoters: ['a', 'b', 'c', 'd'] });
   const refusal = () =>
     refusalOf({ engine: 'pbft', adds: null, removes: null }, machine, () => true);

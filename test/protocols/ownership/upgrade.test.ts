@@ -39,7 +39,7 @@ test('the upgrade waits for a voter that never started, and for one of an older 
   assert.equal(machine.upgrade.identity, IDENTITY);
 });
 
-test('the upgrade waits for a host that joined and never started, and for one that went back', () => {
+test('the upgrade waits for a host that joined but never started, and for one that was downgraded', () => {
   const machine = begun(INITIAL_VOTERS);
   machine.apply({ type: 'join', host: 'e' });
   begin(machine, 'b', 2, `${UPGRADED_MARK}3f`);
@@ -47,11 +47,11 @@ test('the upgrade waits for a host that joined and never started, and for one th
   assertIgnored(machine);
 });
 
-test('older releases take a nonce of this format for one that knows documents', () => {
+test('older releases read a boot nonce of this format as support for documents', () => {
   assert.deepEqual(begun(INITIAL_VOTERS).notUpgraded(), []);
 });
 
-test('an upgrade in the name of another host, or behind the end of an era, is an unknown command', () => {
+test('an upgrade on behalf of another host, or after the end of an era, is treated as an unknown command', () => {
   const wary = begun(INITIAL_VOTERS, 'pbft');
   assertIgnored(wary, (bytes) => new AuthorCheck(wary).execute(bytes, 'b'));
   const motion = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
@@ -61,7 +61,7 @@ test('an upgrade in the name of another host, or behind the end of an era, is an
   assertIgnored(wary);
 });
 
-test('the first identity stays, through a snapshot too, and a malformed one is ignored', () => {
+test('the first cluster identity is kept, also across a snapshot, and a malformed one is ignored', () => {
   const machine = begun(INITIAL_VOTERS);
   const before = machine.encode();
   assert.equal(machine.apply({ ...UPGRADE, identity: 'x' }).ok, false);
@@ -75,7 +75,7 @@ test('the first identity stays, through a snapshot too, and a malformed one is i
   assert.equal(copy.isUpgraded, false);
 });
 
-test('after the upgrade a host starts neither with an older release nor on another directory', () => {
+test('after the upgrade a host cannot start with an older release or another data directory', () => {
   const machine = begun(INITIAL_VOTERS);
   machine.apply(UPGRADE);
   assert.equal(begin(machine, 'a', 9, `${UPGRADED_MARK}3f`), false);

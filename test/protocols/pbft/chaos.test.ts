@@ -4,7 +4,7 @@ import { runChaos } from './chaos.ts';
 const SEEDS = Number(process.env['DWCP_PBFT_SEEDS'] ?? 15);
 
 for (const members of [4, 6, 7]) {
-  test(`${members} members agree, and accuse nobody, through crashes, losses and partitions`, () => {
+  test(`${members} members agree, and accuse no member, despite crashes, message loss and partitions`, () => {
     for (let seed = 1; seed <= SEEDS; seed += 1) {
       try {
         runChaos({ seed, members });

@@ -46,18 +46,18 @@ test('a fork within a view convicts the members that committed both batches', ()
   assert.deepEqual(verdicts(other), ['1: two commits', '2: two commits']);
 });
 
-test('a fork across views convicts the members that left their commit behind', () => {
+test('a fork across views convicts the members that omitted their commit from the view change', () => {
   const founding = newView(viewChange(4), viewChange(1), viewChange(2));
   assert.deepEqual(verdicts(ranLater, founding), ['1: forgotten commit', '2: forgotten commit']);
 });
 
-test('a fork by a rival certificate convicts its signers, and not the member that carried it', () => {
+test('a fork caused by a conflicting certificate convicts its signers, not the member that relayed it', () => {
   const truthful = [viewChange(1, prepared), viewChange(3, prepared)];
   const founding = newView(viewChange(4, preparedRival), ...truthful);
   assert.deepEqual(verdicts(ranLater, founding), ['1: two votes', '2: two votes']);
 });
 
-test('a VIEW-CHANGE with a rival of the own commit has forgotten the commit', () => {
+test("a VIEW-CHANGE whose certificate conflicts with the sender's own commit is judged a forgotten commit", () => {
   const commit = said(2, { type: 'commit', vote }).signed;
   assert.equal(judge(court, [commit, viewChange(2, preparedRival)])?.offence, 'forgotten commit');
   assert.equal(judge(court, [commit, viewChange(2, prepared)]), null);
@@ -79,7 +79,7 @@ test('a member convicts another that prepares one batch and commits a second in 
   assert.deepEqual(offencesAfter({ ...rival, view: 2 }), []);
 });
 
-test('the checker of forks needs the NEW-VIEW, and takes it from the disk of an honest primary', () => {
+test("the fork checker needs the NEW-VIEW message, and reads it from an honest primary's disk", () => {
   const violationsWith = (...effects: Effect[]): string[] => {
     const violations: string[] = [];
     const world = { violate: (checker: string) => violations.push(checker), sometimes: () => {} };

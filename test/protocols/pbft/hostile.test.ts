@@ -24,7 +24,7 @@ function tell(group: PbftGroup, message: Message): void {
   group.run(1_000);
 }
 
-test('a new primary gets no vote for a place below the checkpoint of its view', () => {
+test('a new primary gets no vote for a sequence number below the checkpoint of its view', () => {
   const group = new PbftGroup(FOUR);
   group.isConnected = () => false;
   const vote = { view: 0, sequence: 16, digest: 'a'.repeat(64) };
@@ -47,7 +47,7 @@ test('a new primary gets no vote for a place below the checkpoint of its view', 
   assert.deepEqual(accepted, [17]);
 });
 
-test('proposals for views that never come do not fill the memory', () => {
+test('proposals for future views that never start use bounded memory', () => {
   let served = 0;
   const group = new PbftGroup({
     ...FOUR,
@@ -62,7 +62,7 @@ test('proposals for views that never come do not fill the memory', () => {
   assert.ok(served > 0 && served <= 64, `${served} batches are kept`);
 });
 
-test('a chunk that comes late does not take a member back', () => {
+test("a late state transfer chunk does not roll a member's state back", () => {
   const late: Message[] = [];
   let isBehind = true;
   const group: PbftGroup = new PbftGroup({

@@ -4,7 +4,7 @@ import { PbftGroup } from '../../../sim/pbft/group.ts';
 import { equivocating, said, selective } from '../../../sim/pbft/liars.ts';
 import { runChaos } from './chaos.ts';
 
-test('a primary that proposes two things is convicted by all others, and replaced', () => {
+test('a primary that sends conflicting proposals is convicted by all other members, and replaced', () => {
   const forge = equivocating(1);
   const group = new PbftGroup({ cores: [1, 2, 3, 4], members: 4, seed: 1, forge });
   const core = group.core(2);
@@ -19,7 +19,7 @@ test('a primary that proposes two things is convicted by all others, and replace
   }
 });
 
-test('a backup that votes for two things is convicted by all others', () => {
+test('a backup that casts conflicting votes is convicted by all other members', () => {
   const group = new PbftGroup({
     cores: [1, 2, 3, 4],
     members: 4,
@@ -37,7 +37,7 @@ test('a backup that votes for two things is convicted by all others', () => {
 });
 
 for (const [name, lie] of Object.entries({ equivocating, selective })) {
-  test(`one ${name} member of four neither stops the others nor makes them differ`, () => {
+  test(`one ${name} member of four neither blocks the others nor makes them diverge`, () => {
     for (let seed = 1; seed <= 12; seed += 1) {
       const liar = 1 + (seed % 4);
       try {
@@ -49,7 +49,7 @@ for (const [name, lie] of Object.entries({ equivocating, selective })) {
   });
 }
 
-test('a host without a vote makes no quorum, whatever it signs', () => {
+test('signatures of a non-voting host never count toward a quorum', () => {
   const group = new PbftGroup({ cores: [1, 2, 3, 4, 5, 6, 7], members: 4, seed: 1 });
   const core = group.core(3);
   const leaving = [5, 6, 7].map((host) =>
@@ -71,7 +71,7 @@ test('a host without a vote makes no quorum, whatever it signs', () => {
   );
 });
 
-test('a request that is hidden from the primary does not cost it the view', () => {
+test('a request that is withheld from the primary does not cause a view change', () => {
   const group = new PbftGroup({ cores: [1, 2, 3, 4], members: 4, seed: 1 });
   group.isConnected = (from, to) => from.member !== 4 || to.member !== 1;
   const id = group.propose(group.core(4), 'x');

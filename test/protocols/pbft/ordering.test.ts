@@ -4,7 +4,7 @@ import { PbftGroup } from '../../../sim/pbft/group.ts';
 
 const SECOND_US = 1_000_000;
 
-test('four members run every command once, in one order', () => {
+test('four members execute every command once, in the same order', () => {
   const group = new PbftGroup({ cores: [1, 2, 3, 4], members: 4, seed: 1 });
   const ids = group.cores.flatMap((core) =>
     Array.from({ length: 50 }, (_, at) => [core, group.propose(core, `c${at}`)] as const),
@@ -29,7 +29,7 @@ test('a silent primary is replaced within twice the time-out', () => {
   assert.equal(core.pbft.status().view, 2);
 });
 
-test('a member that was away has everything when it comes back', () => {
+test('a member that was offline catches up completely when it returns', () => {
   const group = new PbftGroup({ cores: [1, 2, 3, 4], members: 4, seed: 3 });
   const away = group.core(4);
   const core = group.core(2);

@@ -17,9 +17,9 @@ function order(group: PbftGroup, count: number): void {
 for (const [what, member, batches, restarted] of [
   ['a primary that forgot one batch', 1, 1, [1]],
   ['a backup that forgot two checkpoints', 4, 40, [4]],
-  ['a primary that forgot a batch while all started again', 1, 1, [1, 2, 3, 4]],
+  ['a primary that forgot a batch while all members restarted', 1, 1, [1, 2, 3, 4]],
 ] as const) {
-  test(`${what} votes no more, at any start, and is not accused`, () => {
+  test(`${what} stops voting, also after later restarts, and is not accused`, () => {
     const group = new PbftGroup(FOUR);
     const core = group.core(member);
     order(group, 2);
@@ -40,7 +40,7 @@ for (const [what, member, batches, restarted] of [
   });
 }
 
-test('a forged reminder stops nobody', () => {
+test('a forged reminder of a forgotten vote does not stop any member from voting', () => {
   const { statement } = said(4, { type: 'viewChange', view: 9, stable: null, prepared: [] }).signed;
   const signed = { statement, signature: new Uint8Array(64) };
   const group = new PbftGroup(FOUR);

@@ -20,7 +20,7 @@ function checkerOf(mutate: PbftClusterOptions['mutate']): string | undefined {
   return simulate(scenario, { seed: 1, ...small }).violation?.checker;
 }
 
-test('a member that lets a proven liar go is found out', () => {
+test('the checker detects a member that fails to convict a provably Byzantine member', () => {
   assert.equal(
     checkerOf((pbft) => pbft),
     undefined,
@@ -32,7 +32,7 @@ test('a member that lets a proven liar go is found out', () => {
   assert.equal(lenient, 'lies-convicted');
 });
 
-test('cases from all over Twins pass', () => {
+test('a sample from across the Twins scenarios passes', () => {
   for (let number = 0; number < TWINS_CASES; number += 4_999)
     assert.equal(runTwinsCase(number), null);
 });

@@ -31,7 +31,7 @@ function groupOf(sizes: readonly (readonly number[])[], free: readonly number[])
   );
 }
 
-test('of 4 hosts with 8 VMs, exactly those are uncovered whose VMs fit nowhere else', () => {
+test('with 4 hosts and 8 VMs, exactly the hosts whose VMs fit nowhere else lack failover capacity', () => {
   const counts = new Set<number>();
   const placed = exactly(8, fc.tuple(fc.nat(3), size));
   const property = fc.property(placed, exactly(4, fc.nat(9)), (vms, free) => {
@@ -45,7 +45,7 @@ test('of 4 hosts with 8 VMs, exactly those are uncovered whose VMs fit nowhere e
   assert.equal(counts.size, 5);
 });
 
-test('8 VMs leave a host although the other three have not a byte to spare', () => {
+test('8 VMs are evacuated from a host even if they fill the other three hosts exactly', () => {
   const placed = exactly(8, fc.tuple(fc.integer({ min: 1, max: 3 }), size));
   const property = fc.property(placed, (vms) => {
     const free = HOSTS.map((at) => vms.reduce((sum, [on, gib]) => sum + (on === at ? gib : 0), 0));
@@ -62,7 +62,7 @@ test('8 VMs leave a host although the other three have not a byte to spare', () 
   fc.assert(property, { seed: 18, numRuns: 100 });
 });
 
-test('no smaller set of rules than the conflict forbids every host', () => {
+test('a reported conflict is minimal: no smaller set of rules excludes every host', () => {
   const names = ['p', 'q', 'r', 's', 't', 'u'];
   const sets = Array.from({ length: 64 }, (_, bits) => names.filter((__, at) => bits & (1 << at)));
   const property = fc.property(fc.array(fc.subarray(names, { minLength: 1 })), (hosts) => {

@@ -20,7 +20,7 @@ function hostWith(name: string, processor: string, features: readonly string[] |
 
 const SOURCE = { ...hostWith('a', 'old', ['avx2', 'sse2']), vms: [PASSED_THROUGH] };
 
-test('features decide where a VM may go, and the name of the processor only where they are unknown', () => {
+test('CPU features decide where a VM may go, and the CPU model name is used only if they are unknown', () => {
   const outcome = (other: HostFacts): string | undefined => {
     const plan = planned(cluster([SOURCE, other]), EMPTY_A);
     return ways(plan)[0] ?? plan.stays[0]?.refusals[0]?.reason;
@@ -32,7 +32,7 @@ test('features decide where a VM may go, and the name of the processor only wher
   assert.equal(outcome(hostWith('b', 'new', null)), 'that host lacks the processor old');
 });
 
-test('a rebalancing sends only the VMs that the emptier host can run', () => {
+test('rebalancing migrates only the VMs whose CPU features the less loaded host supports', () => {
   const modest = { ...PASSED_THROUGH, name: 'w', cpu: { kind: KIND, features: ['sse2'] } };
   const vms = [PASSED_THROUGH, { ...PASSED_THROUGH, name: 'u' }, modest];
   const full = { ...SOURCE, memoryBytes: 3 * PASSED_THROUGH.memoryBytes, vms };
@@ -43,13 +43,13 @@ test('a rebalancing sends only the VMs that the emptier host can run', () => {
   assert.deepEqual(ways(plan), ['w a>b']);
 });
 
-test("a feature that the VM's own host does not list forbids no host", () => {
+test("a CPU feature that the VM's current host does not list excludes no host", () => {
   const needs = { cpu: { kind: 'kvm', features: ['sse2', 'topoext'] }, blocker: null };
   assert.deepEqual(withNeeds(vm('v', 1), needs, { kvm: ['avx2', 'sse2'] }).cpu?.features, ['sse2']);
   assert.equal(withNeeds(vm('v', 1), needs, {}).cpu, undefined);
 });
 
-test('the features of hosts and VMs cross the wire', () => {
+test('the CPU features of hosts and VMs survive encoding and decoding', () => {
   const listed = Array.from({ length: 20 }, (_, at) => `f${at}`);
   const cpu = { kind: KIND, features: ['f0', 'f7', 'f8', 'f19'] };
   const facts = { ...hostWith('a', 'old', listed), vms: [vm('v', 1, { cpu }), vm('w', 1)] };

@@ -131,7 +131,7 @@ function* placements(vmCount: number): Generator<readonly number[]> {
   }
 }
 
-test('every placement of a tiny group is judged as the definitions say, for every rule', () => {
+test("every placement in a tiny cluster is evaluated as each rule's definition requires", () => {
   const decided = new Map<string, number>();
   const vmCounts = fc.integer({ min: 1, max: 4 });
   const property = fc.property(vmCounts.chain(problemOf), (problem) => {
@@ -152,7 +152,7 @@ test('every placement of a tiny group is judged as the definitions say, for ever
   for (const rule of RULES) assert.ok((decided.get(rule) ?? 0) > 50, `${rule} decided too little`);
 });
 
-test('with eight VMs a move from a legal placement is refused exactly when it breaks a rule', () => {
+test('with eight VMs, a migration from a valid placement is refused exactly when it breaks a rule', () => {
   const seen = new Set<string>();
   const walk = fc.array(fc.tuple(fc.nat(7), host), { minLength: 60, maxLength: 60 });
   const property = fc.property(problemOf(8), walk, (problem, steps) => {

@@ -57,25 +57,25 @@ class Source {
   }
 }
 
-test("where hosts do not trust each other, only a host's own plan moves its VMs", () => {
+test("when hosts do not trust each other, only a host's own plan can migrate its VMs", () => {
   const source = new Source();
   source.trustsPeers = false;
   assert.deepEqual([source.order(), source.order({}, 'a')], ['failed', 'migrate moving']);
 });
 
-test('a source that restarted during the migration still reports that the VM arrived different', () => {
+test('a source that restarted during the migration still reports a verification mismatch', () => {
   const problem = { code: 'ERR_DWCP_ARRIVED_DIFFERENT', message: '1 page differs', hint: null };
   const source = Object.assign(new Source(), { guest: undefined, owner: 'b', difference: problem });
   assert.deepEqual(source.report(), { type: 'moved', problem });
 });
 
-test('a repeated order begins nothing, also after the VM has come back', () => {
+test('a duplicate migration order starts nothing, even after the VM has migrated back', () => {
   const source = new Source();
   assert.deepEqual([source.order(), source.order()], ['migrate moving', 'moving']);
   assert.deepEqual([source.end(), source.order()], ['moved', 'moved']);
 });
 
-test('an order is tried again only if the source was busy, or under a new number', () => {
+test('a migration order is retried only if the source was busy, or under a new order number', () => {
   const source = new Source();
   source.order();
   assert.deepEqual([source.end('ERR_DWCP_LIMIT'), source.order()], ['busy', 'migrate moving']);
@@ -83,7 +83,7 @@ test('an order is tried again only if the source was busy, or under a new number
   assert.equal(source.order({ retries: 1 }), 'migrate moving');
 });
 
-test('a changed share is set once, and a withdrawn order cancels once', () => {
+test('a changed bandwidth share is applied once, and a withdrawn order cancels its migration once', () => {
   const source = new Source();
   source.order();
   source.guest = { migrationId: 'm' };
@@ -92,7 +92,7 @@ test('a changed share is set once, and a withdrawn order cancels once', () => {
   assert.deepEqual(twice({ isWithdrawn: true }), ['cancel moving', 'moving']);
 });
 
-test('a restarted source reads the outcome from its VM and the log', () => {
+test("a restarted source derives an order's outcome from its VM and the log", () => {
   const source = new Source();
   source.guest = { migrationId: 'of an operator' };
   assert.equal(source.order({ isWithdrawn: true }), 'busy');
@@ -102,7 +102,7 @@ test('a restarted source reads the outcome from its VM and the log', () => {
   assert.equal(source.order(), 'moved');
 });
 
-test('a held migration is cut over when its plan says so, and given up if that cannot work', () => {
+test('a held migration switches over when its plan says so, and is aborted if it cannot', () => {
   const source = new Source();
   const current = { isHolding: true, isCuttingOver: false, downtimeMs: 5, problem: null };
   const failing = (code: string) => ({ ...held, problem: { code, message: '', hint: null } });

@@ -52,7 +52,7 @@ function checked(
   }
 }
 
-test('under seeds, a plan promises only what passed, fits the disks, and accounts for every VM', () => {
+test('for random seeds, a plan has only migrations that passed their checks, fits the disks and covers every VM', () => {
   const seen = { stays: 0, doubts: 0, full: 0 };
   for (let seed = 1; seed <= 200; seed += 1) {
     let state = seed * 7919;
@@ -95,7 +95,7 @@ test('under seeds, a plan promises only what passed, fits the disks, and account
   );
 });
 
-test('a rebalancing takes another VM and names the one that it passed over', () => {
+test('rebalancing picks another VM when one fails its check, and reports the skipped VM', () => {
   const [goal, group] = [{ type: 'rebalance', subject: '' } as const, hosts(4, ['b'])];
   const first = plan(goal, group)?.steps[0]?.vm;
   const { steps, stays } = checked(goal, group, (way) =>

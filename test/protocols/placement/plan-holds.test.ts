@@ -32,7 +32,7 @@ class Evacuation {
   }
 }
 
-test('copies are made one after another, held together, and cut over one after another', () => {
+test('a plan copies VMs one at a time, holds them all before switchover, then switches over one at a time', () => {
   const plan = new Evacuation();
   assert.equal(plan.beat(), 'v1 keep');
   plan.report('v1', HOLDING);
@@ -49,7 +49,7 @@ test('copies are made one after another, held together, and cut over one after a
   assert.equal(plan.beat(), 'v2 cutover');
 });
 
-test('a VM that cannot be held waits for the cutover, and so do those of an older release', () => {
+test('a VM that cannot be held, or is on an older release, starts migrating only at the cutover', () => {
   const plan = new Evacuation();
   plan.beat();
   plan.report('v1', { type: 'failed', problem: unholdable('v1', 'its RAM is private') });

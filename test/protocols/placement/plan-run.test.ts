@@ -5,7 +5,7 @@ import { cluster, host, move, planned, vm } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
 
-test('one move runs on a link, and each is judged again before it begins', () => {
+test('a link runs one migration at a time, and each is checked again before it starts', () => {
   const vms = [vm('v1', 1), vm('v2', 2), vm('v3', 2)];
   const before = cluster([host('a', 9, { vms }), host('b', 3), host('c', 2)]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
@@ -26,7 +26,7 @@ test('one move runs on a link, and each is judged again before it begins', () =>
   assert.equal(last?.problem?.message, why);
 });
 
-test('a source that stays silent ends its moves with the reason, unless they arrived', () => {
+test('migrations from an unresponsive source fail with that reason, unless the VM has arrived', () => {
   const vms = [vm('v1', 1), vm('v2', 1)];
   const before = cluster([host('a', 9, { vms }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
@@ -57,7 +57,7 @@ test('a source that falls silent after the switchover gets time to report its ve
   assert.match(run.plan.moves[0]?.problem?.message ?? '', /whether "v1" arrived unchanged/);
 });
 
-test('a plan does not wait for ever for the open migration that brought its VM', () => {
+test('a plan waits only a limited time for the still-open migration that delivered its VM', () => {
   const open = move('v1', 'c', 'a');
   const hosts = [host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)];
   const run = PlanRun.begin(planned(cluster(hosts), EMPTY_A), 'ann');
@@ -66,7 +66,7 @@ test('a plan does not wait for ever for the open migration that brought its VM',
   assert.equal(run.step({ type: 'beat', nowUs: 60_000_000, cluster: stuck }).length, 1);
 });
 
-test('the outdated process on a host that was fenced does not count as an arrival', () => {
+test('a stale VM process on a fenced host does not count as a completed migration', () => {
   const vms = [vm('v1', 1)];
   const before = cluster([host('b', 9, { vms }), host('c', 3)]);
   const returned = host('a', 1, { vms });
@@ -77,7 +77,7 @@ test('the outdated process on a host that was fenced does not count as an arriva
   }
 });
 
-test('an order that failed for a passing reason is repeated under a new number', () => {
+test('an order that failed with a transient error is retried under a new order number', () => {
   const before = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
   const retriesAt = (nowUs: number) =>
@@ -88,7 +88,7 @@ test('an order that failed for a passing reason is repeated under a new number',
   assert.equal(retriesAt(2_000_000), 1);
 });
 
-test('a busy source is asked again, and a stopped plan begins nothing more', () => {
+test('an order to a busy source is retried, and a stopped plan starts no more migrations', () => {
   const vms = [vm('v1', 1), vm('v2', 1)];
   const before = cluster([host('a', 9, { vms }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
@@ -105,7 +105,7 @@ test('a busy source is asked again, and a stopped plan begins nothing more', () 
   assert.equal(run.plan.state, 'ended');
 });
 
-test('a plan goes on where an earlier life of its agent left it', () => {
+test('a plan resumes where it left off after its agent restarts', () => {
   const vms = [vm('v1', 1), vm('v2', 1)];
   const before = cluster([host('a', 9, { vms }), host('b', 3)]);
   const first = PlanRun.begin(planned(before, EMPTY_A), 'ann');
@@ -119,7 +119,7 @@ test('a plan goes on where an earlier life of its agent left it', () => {
   );
 });
 
-test('a move to a host that died is withdrawn, and goes to another host', () => {
+test('a migration to a host that died is withdrawn and redirected to another host', () => {
   const [a, c] = [host('a', 9, { vms: [vm('v1', 1)] }), host('c', 9)];
   const before = cluster([a, host('b', 9), c]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
@@ -138,7 +138,7 @@ test('a move to a host that died is withdrawn, and goes to another host', () => 
   assert.equal(run.plan.state, 'ended', 'what an operator cancelled is not tried again');
 });
 
-test('a replica does not set out for a host that another replica is on its way to', () => {
+test('a replica VM does not start migrating to a host that another replica is migrating to', () => {
   const apart = { ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }] } as const;
   const hosts = [host('a', 9, { vms: [vm('w1', 1)] }), host('b', 9)];
   const c = host('c', 9, { vms: [vm('w2', 1)] });
@@ -149,7 +149,7 @@ test('a replica does not set out for a host that another replica is on its way t
   assert.equal(run.step({ type: 'beat', nowUs: 1, cluster: before }).length, 1);
 });
 
-test('a refused VM gets another host although its source still reports the migration', () => {
+test('a VM refused by its destination gets another host, although its source still reports the migration', () => {
   const others = [host('b', 9), host('c', 9)];
   const idle = cluster([host('a', 9, { vms: [vm('v1', 1)] }), ...others]);
   const held = 'the VM is in migration m';

@@ -9,14 +9,14 @@ import { cluster, host, planned, vm, ways } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
 
-test('a host is emptied largest VM first, each to where it costs least', () => {
+test('a host is evacuated largest VM first, each to its lowest-cost destination', () => {
   const vms = [vm('v1', 1), vm('v2', 2), vm('v4', 4)];
   const plan = planned(cluster([host('a', 9, { vms }), host('b', 4), host('c', 5)]), EMPTY_A);
   assert.deepEqual(ways(plan), ['v4 a>c', 'v2 a>b', 'v1 a>b']);
   assert.deepEqual(plan.stays, []);
 });
 
-test('a VM that cannot go names the rule of every host, and the fewest that leave none', () => {
+test('for an unplaceable VM, the plan names the rule that excludes each host and a minimal conflicting set', () => {
   const vms = [vm('v1', 4)];
   const b = host('b', 3, { labels: { region: 'de' } });
   const c = host('c', 9, { labels: { region: 'us' } });
@@ -40,7 +40,7 @@ test('a VM that cannot go names the rule of every host, and the fewest that leav
   ]);
 });
 
-test('replicas stay apart, and a group that must be together moves together', () => {
+test('replica VMs stay on separate hosts, and an affinity group migrates together', () => {
   const apart = { ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }] } as const;
   const together = { ties: [{ type: 'together', group: 'db', zone: 'host', count: 1 }] } as const;
   const vms = [vm('w1', 1), vm('d1', 1), vm('d2', 1)];
@@ -55,7 +55,7 @@ test('replicas stay apart, and a group that must be together moves together', ()
   assert.ok(targets['d1'] !== undefined && targets['d1'] === targets['d2']);
 });
 
-test('two rules that contradict each other are named', () => {
+test('two contradictory placement rules are both reported', () => {
   const ties = [
     { type: 'apart', group: 'g', zone: 'host', count: 1 },
     { type: 'together', group: 'g', zone: 'host', count: 1 },
@@ -69,7 +69,7 @@ test('two rules that contradict each other are named', () => {
   assert.deepEqual(plan.stays[0]?.conflict, ['apart g@host=1', 'together g@host']);
 });
 
-test('the verdicts on a VM name each kind of rule', () => {
+test('the placement verdicts for a VM name each kind of rule that applies', () => {
   const v1 = vm('v1', 2, { machine: { machine: 'pc-q35-10.0' } });
   const emptied = [{ id: 'q', leaving: ['f'], into: ['a'] }];
   const group = cluster(
@@ -92,7 +92,7 @@ test('the verdicts on a VM name each kind of rule', () => {
   assert.equal(found[0]?.host, 'a');
 });
 
-test('a VM that is best where it is has nothing to move', () => {
+test('no migration is planned for a VM that is already on its best host', () => {
   const group = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 9)]);
   assert.deepEqual(planned(group, { type: 'place', subject: 'v1' }).moves, []);
   const crowded = host('a', 9, { vms: [vm('v1', 2), vm('v2', 7)] });
@@ -100,7 +100,7 @@ test('a VM that is best where it is has nothing to move', () => {
   assert.deepEqual(ways(better), ['v1 a>b']);
 });
 
-test('load moves from full hosts to empty ones, and an even group is left alone', () => {
+test('rebalancing moves VMs from full hosts to empty ones, and leaves a balanced cluster unchanged', () => {
   const goal = { type: 'rebalance', subject: '' } as const;
   const vms = [vm('v1', 2), vm('v2', 2), vm('v3', 2)];
   const uneven = cluster([host('a', 8, { vms }), host('b', 8), host('c', 8)]);
@@ -125,14 +125,14 @@ test('a host takes no more virtual CPUs than it allows', () => {
   assert.deepEqual([ways(plan), plan.stays[0]?.conflict], [['v1 a>b'], ['cpu']]);
 });
 
-test('the room for the failure of a host is used only when the operator says so', () => {
+test('failover capacity is used for placement only if the operator allows it', () => {
   const protectedHost = host('b', 8, { vms: [vm('x', 4)], reserve: true });
   const group = cluster([host('a', 99, { vms: [vm('v1', 2)] }), protectedHost, host('c', 5)]);
   assert.deepEqual(planned(group, EMPTY_A).stays[0]?.conflict, ['reserve']);
   assert.equal(planned(group, { ...EMPTY_A, usesReserve: true }).moves.length, 1);
 });
 
-test('a VM that breaks a rule where it runs is moved, although moving costs', () => {
+test('a VM that violates a rule on its current host is migrated despite the cost of migration', () => {
   const apart = { ties: [{ type: 'apart', group: 'web', zone: 'host', count: 1 }] } as const;
   const hosts = [host('a', 99, { vms: [vm('v1', 1), vm('v2', 1)] }), host('b', 99), host('c', 99)];
   const group = cluster(hosts, { v1: apart, v2: apart });
@@ -140,7 +140,7 @@ test('a VM that breaks a rule where it runs is moved, although moving costs', ()
   assert.deepEqual(ways(planned(group, { type: 'rebalance', subject: '' })), ['v1 a>b']);
 });
 
-test('of two hosts that are to be emptied into each other, the second is refused when its plan is run', () => {
+test('if two hosts are to be evacuated onto each other, the second plan is refused when it is run', () => {
   const [a, b] = [host('a', 9, { vms: [vm('v1', 1)] }), host('b', 9, { vms: [vm('v2', 1)] })];
   const [first, second] = [new PlanTable(), new PlanTable()];
   const emptyB = { type: 'evacuate', subject: 'b' } as const;
@@ -151,7 +151,7 @@ test('of two hosts that are to be emptied into each other, the second is refused
   assert.equal(!refused.ok && refused.error.message, 'plan p is migrating VMs from a to "b"');
 });
 
-test('VMs leave a host in quarantine, and none goes there', () => {
+test('VMs are migrated off a quarantined host, and none is placed on it', () => {
   const hosts = [host('a', 8, { vms: [vm('x', 1), vm('y', 4)] }), host('b', 64), host('c', 2)];
   const plan = planned(
     { ...cluster(hosts), quarantined: ['a', 'b'] },

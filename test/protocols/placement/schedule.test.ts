@@ -17,7 +17,7 @@ function firstOrders(group: Cluster): readonly string[] {
   return orders.map((order) => `${order.vm} ${(order.maxBandwidth / GIB).toFixed(2)}`);
 }
 
-test('shares use the capacity, and no claim can gain but from a claim that has less for its weight', () => {
+test('bandwidth shares use the full capacity, respect floors and caps, and are weighted max-min fair', () => {
   const claim = fc
     .tuple(fc.constantFrom(1, 2, 4), fc.nat(20), fc.nat(60))
     .map(([weight, floor, more]) => ({ weight, floor, cap: floor + more }));
@@ -35,7 +35,7 @@ test('shares use the capacity, and no claim can gain but from a claim that has l
   fc.assert(property, { seed: 18, numRuns: 500 });
 });
 
-test('a plan says before its start which VM misses the deadline, and by how much', () => {
+test('a plan reports before it starts which VM will miss the deadline, and by how much', () => {
   const vms = [vm('v7', 12), vm('v1', 1), vm('v2', 1)];
   const group = cluster([host('a', 99, { vms, links: [link('b', 1 / 60)] }), host('b', 99)]);
   const plan = planned(group, { ...EMPTY_A, withinMs: 600_000 });
@@ -47,7 +47,7 @@ test('a plan says before its start which VM misses the deadline, and by how much
   );
 });
 
-test('no duration is invented for a link that nobody measured', () => {
+test('no duration is estimated for an unmeasured link', () => {
   const group = cluster([host('a', 9, { vms: [vm('v1', 2)] }), host('b', 9)]);
   const goal = { ...EMPTY_A, withinMs: 9_000 };
   assert.equal(planned(group, goal).moves[0]?.estimate?.lateMs, null);
@@ -55,14 +55,14 @@ test('no duration is invented for a link that nobody measured', () => {
   assert.deepEqual([assumed?.endMs, assumed?.lateMs], [2_200, 0]);
 });
 
-test('what the last move of a VM measured counts for its next move, from another host', () => {
+test("measurements from a VM's last migration are used to estimate its next one, from another host", () => {
   const profile = { filledBytes: GIB, codecGain: 2, dirtyBytesPerSec: 0, hotBytes: 0, fixedMs: 50 };
   const before = host('b', 9, { moves: [{ ...move('v1', 'b', 'a'), state: 'moved', profile }] });
   const group = cluster([host('a', 9, { vms: [vm('v1', 4)], links: [link('b', 1)] }), before]);
   assert.equal(planned(group, EMPTY_A).moves[0]?.estimate?.endMs, 550);
 });
 
-test('an uplink is shared by class, among the fewest moves that fill it and have their floors', () => {
+test('an uplink is shared by priority among the fewest migrations that fill it and get their minimum rates', () => {
   const group = (linkGib: number, dirtyGib: number): Cluster => {
     const vms = ['v1', 'v2'].map((name) => vm(name, 8, { dirtyBytesPerSec: dirtyGib * GIB }));
     const links = [link('b', linkGib), link('c', linkGib)];
@@ -75,14 +75,14 @@ test('an uplink is shared by class, among the fewest moves that fill it and have
   assert.deepEqual(firstOrders(group(1, 0)), ['v2 0.90']);
 });
 
-test('a link that a move by hand uses is left to that move', () => {
+test('a plan does not use a link that a manually started migration is using', () => {
   const vms = [vm('v1', 1), vm('x', 1, { held: 'in a migration' })];
   const source = host('a', 9, { vms, moves: [move('x', 'a', 'b')] });
   assert.deepEqual(firstOrders(cluster([source, host('b', 9)])), []);
   assert.deepEqual(firstOrders(cluster([{ ...source, moves: [] }, host('b', 9)])), ['v1 0.00']);
 });
 
-test('timetables of 50 random groups end within 1.3 times what their links allow', () => {
+test('the schedules for 50 random clusters finish within 1.3 times the minimum that their links allow', () => {
   for (let seed = 1; seed <= 50; seed += 1) {
     const chance = seededStream(seed);
     const vms = Array.from({ length: 10 }, (_, at) => vm(`v${at}`, 1 + chance.below(16)));

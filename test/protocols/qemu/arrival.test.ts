@@ -53,7 +53,7 @@ const resuming = () => arrival('direct', SHUT, COMPLETED, { type: 'resume' });
 const CLOSES = ['closeTransfers', 'closeRam'];
 const RUNS = ['announce-self', 'keepDigests', ...CLOSES, 'settle'];
 
-test('a load needs both of QEMU\'s signals and the revocation, and "loaded" is withheld', () => {
+test('a load completes only after both QEMU signals and the revocation of RAM access, and "loaded" is withheld', () => {
   const all: ArrivalInput[] = [SHUT, COMPLETED, { type: 'revoked', outcome: OK }];
   for (const last of all) {
     const give = arrival('direct', { type: 'load' });
@@ -62,13 +62,13 @@ test('a load needs both of QEMU\'s signals and the revocation, and "loaded" is w
   }
 });
 
-test('RAM that the source may still write to fails the load', () => {
+test("the load fails if the source may still write to the destination's RAM", () => {
   const give = arrival('direct', SHUT, COMPLETED, { type: 'load' });
   const outcome = failed(new DwcpError('ERR_DWCP_NATIVE', 'the key is kept'));
   assert.deepEqual(give({ type: 'revoked', outcome }), ['answerLoad failed']);
 });
 
-test('the RESUME event completes a resume without waiting for the answer', () => {
+test("the RESUME event completes a resume without waiting for the command's reply", () => {
   const give = resuming();
   assert.deepEqual(give(RESUMED), RUNS);
   assert.deepEqual(give({ type: 'settled', outcome: OK }, cont()), ['answerResume']);
@@ -86,7 +86,7 @@ test('a full disk does not fail the resume of a guest that runs, and is reported
   assert.deepEqual(effects, ['reportFailure', 'answerResume']);
 });
 
-test('a silent QEMU is asked again, and only a refusal or its exit fails the resume', () => {
+test('an unresponsive QEMU is asked again, and only a refusal or its exit fails the resume', () => {
   const give = resuming();
   assert.deepEqual(give(cont('ERR_DWCP_TIMEOUT')), ['setTimer', 'checkAlive']);
   assert.deepEqual(give({ type: 'timer', tag: 'cont' }), ['cont']);
@@ -102,12 +102,12 @@ test('a QEMU that died during the commit fails the resume and a later load, and 
   assert.deepEqual(load, ['revoke', 'answerLoad failed']);
 });
 
-test('a QEMU that refuses an early resume keeps its stream', () => {
+test('a QEMU that refuses an early resume keeps its migration stream open', () => {
   const give = arrival('stream', { type: 'resume' });
   assert.deepEqual(give(cont('ERR_DWCP_QMP')), ['answerResume failed', 'reportFailure']);
 });
 
-test('in post-copy, a QEMU waits a while for the image locks that its source took back', () => {
+test('in post-copy, the destination QEMU waits a limited time for image locks that the source reacquired', () => {
   const give = arrival('stream', SHUT, COMPLETED, { type: 'resume' });
   const outcome = failed(new DwcpError('ERR_DWCP_QMP', 'Failed to get "write" lock'));
   const answers = Array.from(
@@ -117,7 +117,7 @@ test('in post-copy, a QEMU waits a while for the image locks that its source too
   assert.deepEqual(answers, [...Array(30).fill('setTimer'), 'answerResume failed']);
 });
 
-test('a dead QEMU is replaced 16 times on kept RAM, and 3 times otherwise', () => {
+test('a dead destination QEMU is replaced up to 16 times if its RAM is kept, and 3 times otherwise', () => {
   for (const [path, most] of [
     ['direct', 16],
     ['stream', 3],
@@ -131,7 +131,7 @@ test('a dead QEMU is replaced 16 times on kept RAM, and 3 times otherwise', () =
   }
 });
 
-test('a QEMU that died with its pages makes the source start over, unless all was sent', () => {
+test('if the destination QEMU dies and loses its pages, the source restarts the copy, unless all was sent', () => {
   const emptied: ArrivalInput = { type: 'exited', isRepeatable: true, hasBegun: true };
   const load: ArrivalInput[] = [{ type: 'load' }, { type: 'revoked', outcome: OK }];
   const give = arrival('stream');
@@ -140,7 +140,7 @@ test('a QEMU that died with its pages makes the source start over, unless all wa
   assert.deepEqual(arrival('stream', ...load)(emptied), ['answerLoad failed']);
 });
 
-test('devices that went to a dead QEMU fail the migration at once', () => {
+test('the migration fails immediately if the device state was sent to a QEMU that died', () => {
   assert.deepEqual(arrival('direct')({ ...DIED, isRepeatable: false }), ['reportFailure']);
   const arrivedMeanwhile = { ...RELAUNCHED, isRepeatable: false };
   assert.deepEqual(arrival('direct', DIED)(arrivedMeanwhile), ['reportFailure']);
@@ -148,13 +148,13 @@ test('devices that went to a dead QEMU fail the migration at once', () => {
   assert.deepEqual(give(RELAUNCHED), ['answerLoad failed']);
 });
 
-test('a discard waits for a replacement that is starting, and so does the RAM', () => {
+test('a discard waits for a replacement QEMU that is starting, and frees the RAM only then', () => {
   const give = arrival('direct', DIED);
   assert.deepEqual(give({ type: 'end', how: 'discard' }), ['closeTransfers']);
   assert.deepEqual(give(RELAUNCHED), ['closeRam', 'discard']);
 });
 
-test('in post-copy the VM runs first, and "loaded" then passes to the source', () => {
+test('in post-copy the VM resumes first, and "loaded" is then forwarded to the source', () => {
   const give = arrival('stream', { type: 'resume' }, { type: 'load' });
   assert.deepEqual(give({ type: 'revoked', outcome: OK }, cont()), []);
   assert.deepEqual(give(RESUMED), ['announce-self', 'settle']);
@@ -166,7 +166,7 @@ test('in post-copy the VM runs first, and "loaded" then passes to the source', (
   ]);
 });
 
-test('a post-copy commit that meets a replacement resumes the new QEMU', () => {
+test('a post-copy commit that arrives while QEMU is being replaced resumes the new QEMU', () => {
   const give = arrival('stream', DIED);
   assert.deepEqual(give({ type: 'resume' }, RELAUNCHED), ['reconnect']);
   assert.deepEqual(give(RECONNECTED), ['reportReplaced', 'cont']);
@@ -175,7 +175,7 @@ test('a post-copy commit that meets a replacement resumes the new QEMU', () => {
 const resumingEarly = () =>
   arrival('stream', { type: 'resume' }, { type: 'load' }, { type: 'revoked', outcome: OK }, cont());
 
-test('a post-copy that QEMU finished by pre-copy is resumed a second time', () => {
+test('if QEMU finishes a post-copy migration by pre-copy, the VM is resumed a second time', () => {
   const give = resumingEarly();
   assert.deepEqual(give(COMPLETED, SHUT), ['cont', 'sendReturn', 'answerLoad']);
   assert.deepEqual(give(cont()), ['announce-self', 'settle', ...CLOSES]);
@@ -188,14 +188,14 @@ test('a post-copy stream that breaks as the VM starts does not fail the resume',
   assert.deepEqual(give({ type: 'settled', outcome: OK }), ['answerResume']);
 });
 
-test('a QEMU that could still start the VM is killed before its resume fails', () => {
+test('a QEMU that could still start the VM is killed before the resume is reported as failed', () => {
   const give = resumingEarly();
   assert.deepEqual(give(LINK_LOST, { type: 'timer', tag: 'lastChance' }), ['setTimer', 'kill']);
   const killed = give({ type: 'answer', tag: 'kill', outcome: OK });
   assert.deepEqual(killed, ['answerResume failed', 'answerLoad failed', ...CLOSES]);
 });
 
-test('"loaded" passes to a post-copy source that finished before the commit, and to no other', () => {
+test('"loaded" is forwarded only to a post-copy source that finished before the commit', () => {
   assert.deepEqual(arrival('stream', SHUT, COMPLETED)({ type: 'resume' }), ['cont', 'sendReturn']);
   const precopy = arrival('stream', { type: 'load' }, { type: 'revoked', outcome: OK });
   precopy(SHUT, COMPLETED);

@@ -4,7 +4,7 @@ import { chooseDestinationPath } from '../../../src/protocols/qemu/destination/d
 import { isOrphan } from '../../../src/protocols/qemu/destination/orphans.ts';
 import { readEndpoint, writeEndpoint } from '../../../src/protocols/vmm/endpoint.ts';
 
-test('the destination takes the fastest path that both sides can use', () => {
+test('the destination chooses the fastest data path that both sides support', () => {
   const choose = (changes: object): string => {
     const wishes = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true, ...changes };
     const abilities = { hasSharedRam: true, ...changes };
@@ -16,7 +16,7 @@ test('the destination takes the fastest path that both sides can use', () => {
   assert.equal(choose({ isDirectOffered: false }), 'stream');
 });
 
-test('an endpoint keeps the keys of earlier releases', () => {
+test('an endpoint keeps the field names of earlier releases', () => {
   const keptDisks = { '/a': '00' };
   for (const wire of [
     { keptDisks, memory: 'direct', isEmpty: true },
@@ -28,7 +28,7 @@ test('an endpoint keeps the keys of earlier releases', () => {
   }
 });
 
-test('a malformed endpoint offers only the whole stream', () => {
+test("a malformed endpoint offers only QEMU's unmodified migration stream", () => {
   const wire = { memory: 1, takesPages: 'yes', reason: '\u001b[2J', keptDisks: { '/a': 1 } };
   assert.deepEqual(readEndpoint(wire), {
     memory: { path: 'stream', takesPages: false, reason: null },
@@ -36,7 +36,7 @@ test('a malformed endpoint offers only the whole stream', () => {
   });
 });
 
-test('a recorded VM and a released one are no orphans', () => {
+test('neither a recorded VM nor a released VM is treated as an orphan', () => {
   const keep = new Set(['/kept']);
   assert.equal(isOrphan({ socketPath: '/kept', isProtected: false }, keep), false);
   assert.equal(isOrphan({ socketPath: null, isProtected: true }, keep), false);

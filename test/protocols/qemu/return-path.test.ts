@@ -26,7 +26,7 @@ function run(parts: readonly number[][]): { forward: number[]; loaded: boolean }
   return { forward, loaded };
 }
 
-test('SHUT(0) is withheld and everything before it passes, cut at every byte', () => {
+test('SHUT(0) is withheld and everything before it is forwarded, wherever the input is split', () => {
   for (let cut = 0; cut <= CONVERSATION.length; cut += 1) {
     const result = run([CONVERSATION.slice(0, cut), CONVERSATION.slice(cut)]);
     assert.deepEqual(result, { forward: PASSED, loaded: true });
@@ -34,11 +34,11 @@ test('SHUT(0) is withheld and everything before it passes, cut at every byte', (
   assert.deepEqual(run(CONVERSATION.map((byte) => [byte])), { forward: PASSED, loaded: true });
 });
 
-test('not a byte of SHUT(0) leaves while its last byte has not come', () => {
+test('no byte of a partially received SHUT(0) is forwarded', () => {
   assert.deepEqual(run([CONVERSATION.slice(0, -1)]), { forward: PASSED, loaded: false });
 });
 
-test('a SHUT that reports an error passes and is not taken for loaded', () => {
+test('a SHUT with an error status is forwarded and is not treated as a successful load', () => {
   const path = new ReturnPath();
   const step = path.push(Uint8Array.from(message(1, [0, 0, 0, 1])));
   assert.deepEqual([...step.forward], message(1, [0, 0, 0, 1]));
@@ -46,7 +46,7 @@ test('a SHUT that reports an error passes and is not taken for loaded', () => {
   assert.equal(step.failure, 1);
 });
 
-test('unknown types, wrong lengths and words after SHUT(0) are coded errors', () => {
+test('unknown types, wrong lengths and messages after SHUT(0) fail with an error code', () => {
   const hostile = [
     message(0, []),
     message(5, [0]),
@@ -60,7 +60,7 @@ test('unknown types, wrong lengths and words after SHUT(0) are coded errors', ()
   }
 });
 
-test('once the guest is given away the source hears SHUT(0), also one that came before', () => {
+test('after the commit the source receives SHUT(0), even one that arrived earlier', () => {
   const late = new ReturnPath();
   assert.deepEqual([...late.letGo()], []);
   assert.deepEqual([...late.push(Uint8Array.from(CONVERSATION)).forward], CONVERSATION);
@@ -70,7 +70,7 @@ test('once the guest is given away the source hears SHUT(0), also one that came 
   assert.deepEqual([...early.letGo()], []);
 });
 
-test('hostile bytes end in a coded error or in a bounded wait, never in anything else', () => {
+test('malformed input causes only an error with a code or a bounded wait', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       try {
@@ -83,7 +83,7 @@ test('hostile bytes end in a coded error or in a bounded wait, never in anything
   );
 });
 
-test('a QEMU that took the place of another is not heard twice, and half a word of the first is void', () => {
+test("a replacement QEMU's repeated messages are not forwarded, and the first QEMU's partial message is dropped", () => {
   const path = new ReturnPath();
   const said = (bytes: readonly number[]): number[] => [
     ...path.push(Uint8Array.from(bytes)).forward,

@@ -34,7 +34,7 @@ function start(options: Partial<StartupOptions>, refused = '', hasSharedRam = tr
   return names;
 }
 
-test('only a QEMU on the direct path is asked to outlive its stream, and it may refuse', () => {
+test('only a QEMU on the direct path is asked not to exit when its stream fails, and it may refuse', () => {
   assert.deepEqual(start({}), [...PREPARES, 'listen and outlive', ...WAITS]);
   assert.deepEqual(start({}, '', false), [...PREPARES, 'listen', ...WAITS]);
   const older = start({}, 'listen and outlive');
@@ -54,7 +54,7 @@ test('a start that fails at any step leaves no process', () => {
   }
 });
 
-test('a replacement without shared RAM cannot continue on the direct path', () => {
+test('a replacement QEMU without shared RAM cannot continue on the direct path', () => {
   const names = start({ agreedPath: { kind: 'direct', reason: null } }, '', false);
   assert.deepEqual(names, ['killAll', 'launch', 'killAll', 'failed']);
 });

@@ -108,7 +108,7 @@ function mayDisagree(a: Configuration, b: Configuration): boolean {
   return quorums(a).some((x) => quorums(b).some((y) => !x.some((id) => y.includes(id))));
 }
 
-test('every chain of changes gives what the reference model gives, and refuses what it refuses', () => {
+test('every sequence of configuration changes gives the same results and refusals as the reference model', () => {
   fc.assert(
     fc.property(fc.array(someStep, { maxLength: 12 }), (steps) => {
       let configuration = EMPTY_CONFIGURATION;
@@ -128,7 +128,7 @@ test('every chain of changes gives what the reference model gives, and refuses w
   );
 });
 
-test('two configurations that follow each other can never decide apart', () => {
+test('the quorums of two consecutive configurations always intersect', () => {
   fc.assert(
     fc.property(fc.array(someStep, { maxLength: 8 }), (steps) => {
       let configuration = votersOnly([1, 2, 3]);
@@ -144,7 +144,7 @@ test('two configurations that follow each other can never decide apart', () => {
   assert.ok(mayDisagree(votersOnly([1, 2, 3]), votersOnly([1, 4, 5])), 'the check can fail');
 });
 
-test('each refusal has its code', () => {
+test('each invalid configuration change is refused with its own error code', () => {
   const three = votersOnly([1, 2, 3]);
   const enter = changeConfiguration(three, 'enterJoint', [], { autoLeave: true });
   assert.ok(enter.ok);

@@ -30,7 +30,7 @@ function asked(
   return `${sent(effects, 'voteReply')[0]?.granted}`;
 }
 
-test('a damaged log votes for one that reaches where it may have ended, else only with all others', () => {
+test('a replica with a damaged log votes for a log that covers its possible loss, and otherwise only unanimously', () => {
   const shorter = { lastIndex: 4, lastTerm: 1 };
   const longer = { lastIndex: 5, lastTerm: 1 };
   const newer = { lastIndex: 2, lastTerm: 2 };
@@ -43,20 +43,20 @@ test('a damaged log votes for one that reaches where it may have ended, else onl
   assert.equal(asked(damaged, 'voteRequest', newer), 'true');
 });
 
-test('what a damaged log still has is above every vote, whoever else would give one', () => {
+test('a replica with a damaged log never votes for a candidate that lacks its intact entries', () => {
   const nothing = { lastIndex: 0, lastTerm: 0 };
   assert.equal(asked(damaged, 'preVoteRequest', nothing), 'false');
   assert.equal(asked(damaged, 'voteRequest', nothing, true), 'false');
 });
 
-test('a longer log of an older term does not reach what may have been lost in a newer one', () => {
+test('a longer log of an older term does not cover entries that may have been lost in a newer term', () => {
   const restored = { ...damaged, hardState: { term: 3, vote: null, commit: 0 } };
   const old = { lastIndex: 9, lastTerm: 1 };
   assert.equal(asked(restored, 'voteRequest', old), 'false');
   assert.equal(asked({ ...restored, damagedTerm: 1 }, 'voteRequest', old), 'true');
 });
 
-test('a damaged vote never votes, and never stands', () => {
+test('a replica whose vote record is damaged never votes and never starts an election', () => {
   const restored = { ...damaged, damagedIndex: null, voteDamaged: true };
   const last = { lastIndex: 9, lastTerm: 9 };
   assert.equal(asked(restored, 'preVoteRequest', last), 'false');
@@ -68,7 +68,7 @@ test('a damaged vote never votes, and never stands', () => {
   );
 });
 
-test('a damaged replica stands only when all voters granted, and says so', () => {
+test('a damaged replica starts an election only if all voters grant its pre-vote, and marks it as unanimous', () => {
   const raft = alone(damaged);
   const nowUs = 1_000_000;
   raft.step({ type: 'timer', id: 'election', nowUs });
@@ -105,7 +105,7 @@ test('a damaged replica stands only when all voters granted, and says so', () =>
   assert.equal(raft.status().role, 'leader');
 });
 
-test('a whole log that a damaged voter and itself would elect still asks all', () => {
+test('an intact candidate does not count a damaged voter toward its pre-vote quorum, and waits for another voter', () => {
   const whole = { ...damaged, damagedIndex: null };
   const raft = alone(whole);
   const nowUs = 1_000_000;
@@ -127,7 +127,7 @@ test('a whole log that a damaged voter and itself would elect still asks all', (
   );
 });
 
-test('a log shorter than what its leader heard acknowledged lost its end: it says so and is brought up', () => {
+test('a follower whose log is shorter than it acknowledged reports the loss and is caught up by the leader', () => {
   const raft = alone({ ...damaged, damagedIndex: null });
   const message = { from: 2, to: 1, term: 2, round: 1 } as const;
   const nowUs = 1_000_000;
@@ -160,7 +160,7 @@ test('a log shorter than what its leader heard acknowledged lost its end: it say
   assert.deepEqual(sent(again, 'appendReply'), [], 'it is whole again');
 });
 
-test('a group of three that all came back with a torn end goes on', () => {
+test('a cluster of three recovers after all replicas restart with a torn log tail', () => {
   const { network, leader } = withLeader();
   for (let count = 0; count < 4; count += 1) network.propose(leader.id, Uint8Array.of(count));
   network.run(100_000);
@@ -174,7 +174,7 @@ test('a group of three that all came back with a torn end goes on', () => {
   assert.ok(network.checkers.highestCommitted > highestCommitted);
 });
 
-test('two torn replicas wait for the third: it may hold what they lost', () => {
+test('two replicas with torn logs wait for the third, which may have the entries that they lost', () => {
   const { network, leader } = withLeader();
   network.propose(leader.id, Uint8Array.of(1));
   network.run(100_000);
@@ -191,7 +191,7 @@ test('two torn replicas wait for the third: it may hold what they lost', () => {
   assert.ok(network.makesProgress(20 * SECOND));
 });
 
-test('one damaged and one intact log that is longer: the intact one leads, nothing is lost', () => {
+test('a replica with a longer, intact log is elected over a damaged one, and no entry is lost', () => {
   const { network, leader } = withLeader();
   const [intact, late] = followersOf(network, leader);
   assert.ok(intact && late);
@@ -214,7 +214,7 @@ test('one damaged and one intact log that is longer: the intact one leads, nothi
   assert.equal(statusOf(leader).commitIndex >= highestCommitted, true);
 });
 
-test('a damaged log is whole again once it equals a leader of a later term', () => {
+test('a damaged log counts as intact again once it matches the log of a leader of a later term', () => {
   const raft = alone(damaged);
   const append: Message = {
     type: 'appendRequest',

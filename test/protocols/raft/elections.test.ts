@@ -5,7 +5,7 @@ import { founder } from '../../../src/protocols/raft/fresh.ts';
 import type { Effect, Message, Role } from '../../../src/protocols/raft/types.ts';
 import { alone, followersOf, SECOND, sent, statusOf, withLeader } from './scenes.ts';
 
-test('a replica that was cut off comes back without deposing the leader', () => {
+test('a partitioned replica rejoins without deposing the leader', () => {
   const { network, leader } = withLeader();
   const { term } = statusOf(leader);
   const [lonely] = followersOf(network, leader);
@@ -21,7 +21,7 @@ test('a replica that was cut off comes back without deposing the leader', () => 
   );
 });
 
-test('a leader that no majority answers steps down, and the rest elect another', () => {
+test('a leader that loses contact with a quorum steps down, and the other replicas elect a new one', () => {
   const { network, leader } = withLeader();
   network.isolate(leader.id);
   network.run(300_000);
@@ -30,7 +30,7 @@ test('a leader that no majority answers steps down, and the rest elect another',
   assert.notEqual(network.leader?.id, leader.id);
 });
 
-test('a campaign that nobody asked for is not heard while the leader is', () => {
+test('an unsolicited vote request is ignored while the leader is reachable', () => {
   const { network, leader } = withLeader();
   const { term } = statusOf(leader);
   for (const host of network.hosts.values()) {
@@ -54,7 +54,7 @@ test('a campaign that nobody asked for is not heard while the leader is', () => 
   );
 });
 
-test('a leader whose disk stalls hands over and steps down', () => {
+test('a leader whose disk stalls transfers leadership and steps down', () => {
   const { network, leader } = withLeader();
   network.stalled.add(leader.id);
   network.propose(leader.id, Uint8Array.of(1));
@@ -68,7 +68,7 @@ test('a leader whose disk stalls hands over and steps down', () => {
   assert.ok(network.makesProgress(5 * SECOND));
 });
 
-test('leadership goes where it is sent, without an election time-out between', () => {
+test('a leadership transfer reaches its target without waiting for an election timeout', () => {
   const { network, leader } = withLeader();
   const [successor] = followersOf(network, leader);
   assert.ok(successor !== undefined);
@@ -90,7 +90,7 @@ test('leadership goes where it is sent, without an election time-out between', (
   });
 });
 
-test('a transfer to a replica that is gone ends, and proposals are taken again', () => {
+test('a leadership transfer to an unreachable replica is abandoned, and proposals are accepted again', () => {
   const { network, leader } = withLeader();
   const [gone] = followersOf(network, leader);
   assert.ok(gone !== undefined);
@@ -105,7 +105,7 @@ test('a transfer to a replica that is gone ends, and proposals are taken again',
   assert.equal(network.answers.at(-1)?.type, 'proposed');
 });
 
-test('a vote is remembered across a restart, and counts for nobody before it is durable', () => {
+test('a vote survives a restart, and is not counted before it is durable', () => {
   const candidate = (from: number): Message => ({
     type: 'voteRequest',
     from,
@@ -130,7 +130,7 @@ test('a vote is remembered across a restart, and counts for nobody before it is 
   );
 });
 
-test('a restarted replica protects the leader that it may have promised a lease', () => {
+test('a restarted replica withholds its vote while a lease that it may have granted could be valid', () => {
   const restored = { ...founder([1, 2, 3]), hardState: { term: 4, vote: null, commit: 0 } };
   const raft = alone(restored);
   const message: Message = {
@@ -149,7 +149,7 @@ test('a restarted replica protects the leader that it may have promised a lease'
   assert.equal(raft.status().term, 5);
 });
 
-test('a replica that another message brought to a newer term still protects the leader that it heard', () => {
+test('a replica moved to a newer term by another message still withholds its vote after a recent heartbeat', () => {
   const restored = { ...founder([1, 2, 3]), hardState: { term: 4, vote: null, commit: 0 } };
   const raft = alone(restored);
   const heardUs = 1_000_000;
@@ -176,7 +176,7 @@ test('a replica that another message brought to a newer term still protects the 
   assert.deepEqual(grants(heardUs + 150_000), [true]);
 });
 
-test('a write that fails ends this life: nothing is said, everything is refused', () => {
+test('after a failed disk write a replica sends nothing and refuses every request', () => {
   const { network, leader } = withLeader();
   network.input(leader.id, { type: 'persistFailed', reason: 'EIO' });
   assert.equal(statusOf(leader).halted, 'EIO');

@@ -43,7 +43,7 @@ const change: (
 ) => { ok: true; configuration: Configuration } | { ok: false; code: string } =
   raft.changeConfiguration;
 
-test('the fixed exports are there with their signatures, through the name of the package', () => {
+test('the stable exports are importable by package name, with their signatures', () => {
   assert.ok(signatures.every((same) => same));
   const three = { ...raft.EMPTY_CONFIGURATION, voters: new Set([1, 2, 3]) };
   assert.equal(
@@ -73,7 +73,7 @@ test('the fixed exports are there with their signatures, through the name of the
   });
 });
 
-test('a raft is a step and a status', () => {
+test('a Raft instance exposes step() and status()', () => {
   const one = raft.createRaft({
     id: 1,
     restored: raft.founder([1]),

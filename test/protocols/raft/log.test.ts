@@ -14,7 +14,7 @@ function entriesOf(terms: readonly number[], from: number): readonly Entry[] {
     .map((term, at) => ({ kind: 'noop', index: from + at, term }));
 }
 
-test('appending, truncating and compacting a log is what it is on an array', () => {
+test('appending, truncating and compacting a log match an array model', () => {
   const someStep = fc.record({
     op: fc.constantFrom('append', 'append', 'truncate', 'compact', 'stable'),
     at: fc.nat(15),
@@ -60,7 +60,7 @@ test('appending, truncating and compacting a log is what it is on an array', () 
   );
 });
 
-test('where two logs may agree is never below where they do', () => {
+test('the estimated match point of two logs is never below the actual one', () => {
   fc.assert(
     fc.property(someTerms, someTerms, someTerms, (shared, ours, theirs) => {
       const common = entriesOf(shared, 1);
@@ -91,7 +91,7 @@ test('where two logs may agree is never below where they do', () => {
   );
 });
 
-test('a slice stays within its bytes, but never is empty where there is an entry', () => {
+test('a log slice respects its byte limit, but has at least one entry if any exists', () => {
   fc.assert(
     fc.property(
       fc.array(fc.nat(50), { minLength: 1, maxLength: 10 }),
@@ -115,7 +115,7 @@ test('a slice stays within its bytes, but never is empty where there is an entry
   );
 });
 
-test('a window counts what was sent and not acknowledged, in messages and in bytes', () => {
+test('the in-flight window counts unacknowledged messages and bytes', () => {
   const someStep = fc.record({ free: fc.boolean(), bytes: fc.nat(40), at: fc.nat(20) });
   fc.assert(
     fc.property(fc.array(someStep, { maxLength: 40 }), (steps) => {

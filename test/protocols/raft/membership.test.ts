@@ -40,7 +40,7 @@ test('three replicas are replaced by three others in one joint change', () => {
   assert.ok(network.makesProgress(5 * SECOND), 'and need nobody of the old three');
 });
 
-test('a joint group needs both halves: neither alone commits', () => {
+test('a joint configuration commits only with a quorum of both the old and the new voters', () => {
   const { network, leader } = withLeader({ joiners: 2 });
   network.change(leader.id, [learn(4), learn(5)], false);
   network.run(SECOND);
@@ -76,7 +76,7 @@ test('a joint group needs both halves: neither alone commits', () => {
   assert.deepEqual(votersOf(network), [1, 2, 3, 4, 5]);
 });
 
-test('a learner gets everything, counts for nothing, never stands, and can be promoted', () => {
+test('a learner receives all entries, counts in no quorum, never starts an election, and can be promoted', () => {
   const { network, leader } = withLeader({ joiners: 1 });
   for (let count = 0; count < 20; count += 1) {
     network.propose(leader.id, Uint8Array.of(count));
@@ -104,7 +104,7 @@ test('a learner gets everything, counts for nothing, never stands, and can be pr
   assert.deepEqual(votersOf(network), [1, 2, 3, 4]);
 });
 
-test('a leader that is removed goes on until that is committed, then hands over', () => {
+test('a removed leader keeps leading until its removal is committed, then transfers leadership', () => {
   const { network, leader } = withLeader();
   network.change(leader.id, [remove(leader.id)], false);
   assert.equal(statusOf(leader).role, 'leader');
@@ -115,7 +115,7 @@ test('a leader that is removed goes on until that is committed, then hands over'
   assert.ok(network.makesProgress(2 * SECOND));
 });
 
-test('a second change waits for the first, and the first for a commit of the own term', () => {
+test("a second configuration change waits for the first, and the first for a commit in the leader's term", () => {
   const { network, leader } = withLeader({ joiners: 2 });
   for (const { id } of followersOf(network, leader)) network.isolate(id);
   network.change(leader.id, [learn(4)], false);
@@ -137,7 +137,7 @@ test('a second change waits for the first, and the first for a commit of the own
   assert.equal(lastCode(network), 'proposed');
 });
 
-test('the configuration survives a restart from a snapshot, and a crash takes an unsynced one away', () => {
+test('the configuration survives a restart from a snapshot, and an unsynced one is lost in a crash', () => {
   const { network, leader } = withLeader({ joiners: 1 });
   network.change(leader.id, [learn(4)], false);
   for (let count = 0; count < 30; count += 1) {

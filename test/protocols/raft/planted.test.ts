@@ -44,7 +44,7 @@ function onMessages(change: (message: Message) => Message): Mutation {
   });
 }
 
-test('a voter that says yes to everybody elects two leaders in a term', () => {
+test('a voter that grants every vote causes two leaders in one term', () => {
   const mutate = () =>
     onEffects((effect) =>
       effect.type === 'send' && effect.message.type === 'voteReply'
@@ -67,7 +67,7 @@ test('an acknowledgement sent before the entries are durable loses a committed e
   assert.equal(caughtBy('committed entries survive', mutate), 'committed entries survive');
 });
 
-test('a voter that believes every log to be as good as its own elects an incomplete leader', () => {
+test('a voter that skips the log up-to-date check elects a leader that lacks committed entries', () => {
   const mutate = () =>
     onMessages((message) =>
       message.type === 'voteRequest' || message.type === 'preVoteRequest'
@@ -77,7 +77,7 @@ test('a voter that believes every log to be as good as its own elects an incompl
   assert.equal(caughtBy('leader completeness', mutate), 'leader completeness');
 });
 
-test('a replica that writes entries under the term they came in, not their own, breaks log matching', () => {
+test("a replica that stores entries under the message's term instead of their own breaks log matching", () => {
   const mutate = (): Mutation => (raft: Raft) => ({
     ...raft,
     step: (input) => raft.step(input).map(blind),
@@ -90,7 +90,7 @@ test('a replica that writes entries under the term they came in, not their own, 
   assert.equal(caughtBy('log matching', mutate), 'log matching');
 });
 
-test('a replica that applies another command than the committed one is seen', () => {
+test('the checker detects a replica that applies a command other than the committed one', () => {
   const mutate = (): Mutation => (raft, id) => ({
     ...raft,
     step: (input) => raft.step(input).map((effect) => (id === 2 ? garbled(effect) : effect)),
@@ -105,7 +105,7 @@ test('a replica that applies another command than the committed one is seen', ()
   assert.equal(caughtBy('state-machine safety', mutate), 'state-machine safety');
 });
 
-test('a commit index that goes back is seen', () => {
+test('the checker detects a commit index that decreases', () => {
   const mutate = (): Mutation => (raft) => {
     let calls = 0;
     const status = () => {
@@ -120,7 +120,7 @@ test('a commit index that goes back is seen', () => {
   assert.equal(caughtBy('commit never regresses', mutate), 'commit never regresses');
 });
 
-test('a leader that takes every echo for the newest one answers reads it may not', () => {
+test('a leader that treats stale heartbeat replies as current serves reads that it must not', () => {
   const mutate = (): Mutation => (raft) => ({
     ...raft,
     // The planted bug: confirm a read at once, without hearing from a quorum.
@@ -136,7 +136,7 @@ test('a leader that takes every echo for the newest one answers reads it may not
   assert.equal(caughtBy('linearizable reads', mutate), 'linearizable reads');
 });
 
-test('a message of a term that is not durable yet is seen', () => {
+test('the checker detects a message sent before its term is durable', () => {
   const mutate = () =>
     onEffects((effect) => (effect.type === 'send' ? { ...effect, after: null } : effect));
   assert.equal(caughtBy('durable before said', mutate), 'durable before said');

@@ -56,7 +56,7 @@ function dumbVote(configuration: Configuration, votes: ReadonlyMap<number, boole
   return wins.has(true) ? 'won' : 'lost';
 }
 
-test('the committed index is the highest that a majority of each half has', () => {
+test('the commit index is the highest index stored by a majority of each half of a joint configuration', () => {
   fc.assert(
     fc.property(someConfiguration, someAcked, (configuration, acked) => {
       assert.equal(committedIndex(configuration, acked), dumbCommitted(configuration, acked));
@@ -74,7 +74,7 @@ test('a vote is won or lost as soon as no future vote can change it, and not bef
   );
 });
 
-test('the reference model is independent: it refuses a count that takes half for a majority', () => {
+test('the reference model rejects a vote count that treats exactly half as a majority', () => {
   const half = (c: Configuration, acked: ReadonlyMap<number, number>): number =>
     [...c.voters].map((id) => acked.get(id) ?? 0).sort((a, b) => b - a)[(c.voters.size - 1) >> 1] ??
     0;
@@ -87,12 +87,12 @@ test('the reference model is independent: it refuses a count that takes half for
   assert.ok(found.failed);
 });
 
-test('nobody constrains nothing', () => {
+test('an empty voter set imposes no constraint on a quorum', () => {
   assert.equal(committedIndex(EMPTY_CONFIGURATION, new Map()), Number.POSITIVE_INFINITY);
   assert.equal(voteResult(EMPTY_CONFIGURATION, new Map()), 'won');
 });
 
-test('a description shows one bar per voter and a question mark for silence', () => {
+test('a quorum description shows one bar per voter, and a question mark for a voter that has not replied', () => {
   const acked = new Map([
     [1, 101],
     [3, 99],

@@ -14,7 +14,7 @@ const someSchedule: fc.Arbitrary<Schedule> = fc.record({
   length: fc.integer({ min: 1000, max: 6000 }),
 });
 
-test('no schedule breaks an invariant, and when it heals the group goes on', () => {
+test('no random schedule breaks an invariant, and the cluster makes progress once the faults end', () => {
   const seen = new Map<string, number>();
   fc.assert(
     fc.property(someSchedule, (schedule) => {
@@ -30,7 +30,7 @@ test('no schedule breaks an invariant, and when it heals the group goes on', () 
   }
 });
 
-test('no schedule breaks an invariant of a cluster that rests between its faults', () => {
+test('no random schedule breaks an invariant of a cluster that goes quiescent between faults', () => {
   let rests = 0;
   const mutate: Mutation = (raft) => ({
     ...raft,
@@ -57,7 +57,7 @@ test('no schedule breaks an invariant of a cluster that rests between its faults
   assert.ok(rests > 0, 'no leader rested');
 });
 
-test('a follower with part of a newer snapshot takes the older one that its leader now offers', () => {
+test('a follower with part of a newer snapshot accepts the older snapshot that its leader now offers', () => {
   const schedule = { seed: 1316210571, length: 4704 };
   const network = new Network({ voters: 3, joiners: 2, schedule });
   network.runChaos();

@@ -15,7 +15,7 @@ function guaranteeOf(network: Network, requestId: number): string {
   return answer?.type === 'readReady' ? answer.guarantee : (answer?.type ?? 'none');
 }
 
-test('a linearizable read costs a round, on the leader and on a follower', () => {
+test('a linearizable read takes one heartbeat round, on the leader and on a follower', () => {
   const { network, leader } = withLeader();
   const [follower] = followersOf(network, leader);
   assert.ok(follower !== undefined);
@@ -31,7 +31,7 @@ test('a linearizable read costs a round, on the leader and on a follower', () =>
   );
 });
 
-test('reads that come while a round is under way share the next one', () => {
+test('reads that arrive during a heartbeat round share the next round', () => {
   const { network, leader } = withLeader();
   const before = network.carried.length;
   const reads = Array.from({ length: 8 }, () => network.read(leader.id, 'linearizable'));
@@ -41,7 +41,7 @@ test('reads that come while a round is under way share the next one', () => {
   assert.ok(heartbeats.length <= 6, `${heartbeats.length} heartbeats for 8 reads`);
 });
 
-test('a lease read is answered in the step that asks, without a message', () => {
+test('a lease read is answered immediately, without sending a message', () => {
   const { network, leader } = withLeader();
   const before = network.carried.length;
   assert.equal(guaranteeOf(network, network.read(leader.id, { maxDriftPpm: 200 })), 'lease');
@@ -52,7 +52,7 @@ test('a lease read is answered in the step that asks, without a message', () => 
   }
 });
 
-test('a lease ends with the last confirmed round: later it is a linearizable read', () => {
+test('a lease expires relative to the last confirmed round, and later reads fall back to linearizable reads', () => {
   const { network, leader } = withLeader();
   network.isolate(leader.id);
   network.run(149_000);
@@ -100,7 +100,7 @@ test('a new leader answers no read before it has committed in its term', () => {
   }
 });
 
-test('more reads than the bound are refused, not kept', () => {
+test('reads beyond the limit are refused, not queued', () => {
   const { network, leader } = withLeader();
   network.isolate(leader.id);
   const reads = Array.from({ length: 12 }, () => network.read(leader.id, 'linearizable'));
@@ -142,7 +142,7 @@ function staleReads(driftPpm: number, declaredPpm: number): number {
   return stale;
 }
 
-test('lease reads stay linearizable up to the declared drift, and break beyond it', () => {
+test('lease reads stay linearizable up to the declared clock drift, but not beyond it', () => {
   assert.equal(staleReads(150_000, 150_000), 0);
   assert.ok(staleReads(400_000, 0) > 0, 'clocks that drift more than declared make stale reads');
 });

@@ -19,7 +19,7 @@ function driven(raft: Raft): (nowUs: number, input: Input) => void {
   };
 }
 
-test("an older term's entry is committed only under one of the leader's own", () => {
+test("an entry of an older term is committed only together with an entry of the leader's term", () => {
   const raft = createRaft({
     id: 1,
     random: { below: () => 0 },
@@ -60,7 +60,7 @@ test('a leader does not count its own entry before its own disk has it', () => {
   assert.equal(statusOf(leader).commitIndex, commitIndex + 1);
 });
 
-test('what runs ahead is bounded: the window per follower, and all that is not committed', () => {
+test('unacknowledged entries per follower and uncommitted entries in total are both bounded', () => {
   const { network, leader } = withLeader();
   const [near, far] = followersOf(network, leader);
   for (const host of [near, far]) network.cut.add(`${host?.id}>${leader.id}`);
@@ -84,7 +84,7 @@ test('what runs ahead is bounded: the window per follower, and all that is not c
   assert.ok(tooLarge?.type === 'proposalRejected' && tooLarge.code === 'tooLarge');
 });
 
-test('appends do not wait for the answers of those before them', () => {
+test('appends are pipelined without waiting for earlier replies', () => {
   const { network, leader } = withLeader({ limits: { inflightMessages: 64, inflightBytes: 9999 } });
   const before = network.carried.length;
   for (let count = 0; count < 5; count += 1) network.propose(leader.id, Uint8Array.of(count));
@@ -96,7 +96,7 @@ test('appends do not wait for the answers of those before them', () => {
   assert.equal(statusOf(leader).commitIndex, statusOf(leader).lastIndex);
 });
 
-test('commands of one step share a write and a message', () => {
+test('commands proposed in one step share one disk write and one message', () => {
   const { network, leader } = withLeader({
     limits: { messageBytes: 9999, uncommittedBytes: 9999, inflightBytes: 9999 },
   });
@@ -115,7 +115,7 @@ test('commands of one step share a write and a message', () => {
   );
 });
 
-test('a log that went another way is brought back in a few messages, however long it is', () => {
+test('a diverged follower log is repaired in a few messages, however long it is', () => {
   const { network, leader } = withLeader({ limits: { uncommittedBytes: 99_999 } });
   network.isolate(leader.id);
   for (let count = 0; count < 100; count += 1) network.propose(leader.id, Uint8Array.of(1));
@@ -134,7 +134,7 @@ test('a log that went another way is brought back in a few messages, however lon
   assert.ok(refusals.length <= 3, `${refusals.length} refusals for 100 entries`);
 });
 
-test('a promise that a damaged log cannot keep is withdrawn, and the entries are sent again', () => {
+test('entries that a damaged log acknowledged but lost are no longer counted, and are sent again', () => {
   const { network, leader } = withLeader();
   const [follower] = followersOf(network, leader);
   assert.ok(follower !== undefined);
@@ -151,7 +151,7 @@ test('a promise that a damaged log cannot keep is withdrawn, and the entries are
   assert.equal(statusOf(follower).commitIndex, statusOf(leader).commitIndex);
 });
 
-test('a kept tail that ends below the snapshot is left aside: the snapshot covers it', () => {
+test('a retained log tail that ends before the snapshot is ignored, because the snapshot covers it', () => {
   const snapshot = { ...founder([1]).snapshot, index: 10, term: 2, sizeBytes: 1, digest: 'd' };
   const raft = createRaft({
     id: 1,
@@ -177,7 +177,7 @@ test('a kept tail that ends below the snapshot is left aside: the snapshot cover
   );
 });
 
-test('a group of one commits when its disk has it', () => {
+test('a single-replica cluster commits an entry once it is on disk', () => {
   const network = new Network({ voters: 1, joiners: 0 });
   assert.ok(network.makesProgress(2_000_000));
 });

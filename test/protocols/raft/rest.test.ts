@@ -46,19 +46,19 @@ const withOld =
     },
   });
 
-test('an idle leader sends one heartbeat per rest, and keeps its term', () => {
+test('an idle leader sends one heartbeat per quiescence interval, and keeps its term', () => {
   const { network, leader, first, term } = resting();
   assert.equal(heartbeatsPerSecond(network, first), 1);
   assert.deepEqual([network.leader, statusOf(leader).term], [leader, term]);
 });
 
-test('without restUs nothing rests, and no message mentions it', () => {
+test('without restUs no replica goes quiescent, and no message has quiescence fields', () => {
   const { network, first } = resting({ timing: {} });
   assert.equal(heartbeatsPerSecond(network, first), 20);
   assert.deepEqual(network.carried, network.carried.map(withoutRest));
 });
 
-test('the only voter rests too', () => {
+test('a sole voter also goes quiescent', () => {
   const { network } = withLeader({ voters: 1, timing: { restUs: SECOND } });
   network.run(2 * SECOND);
   network.seen.clear();
@@ -67,7 +67,7 @@ test('the only voter rests too', () => {
   assert.notEqual(network.leader, null);
 });
 
-test('a replica of an earlier release keeps the cluster at full pace while it is reachable', () => {
+test('a reachable replica of an earlier release prevents the cluster from going quiescent', () => {
   for (const old of [1, 2, 3]) {
     const { network, leader, first, second, term } = resting({ mutate: withOld(old) });
     const other = first === old ? second : first;
@@ -121,7 +121,7 @@ for (const [name, wake] of Object.entries(WAKERS)) {
   });
 }
 
-test('if nothing wakes anybody, a silent leader steps down and is replaced after the rest', () => {
+test('with no wake-up event, a silent leader steps down and is replaced after the quiescence interval', () => {
   const { network, leader } = resting();
   network.isolate(leader.id);
   network.run(SECOND + ELECTED_WITHIN_US);
@@ -129,14 +129,14 @@ test('if nothing wakes anybody, a silent leader steps down and is replaced after
   assert.notEqual(network.leader, null);
 });
 
-test('a follower that is cut off from the leader alone does not depose it', () => {
+test('a follower that is partitioned from only the leader does not depose it', () => {
   const { network, leader, first, term } = resting();
   network.cut.add(`${leader.id}>${first}`).add(`${first}>${leader.id}`);
   network.run(20 * SECOND);
   assert.deepEqual([network.leader, statusOf(leader).term], [leader, term]);
 });
 
-test('a lost heartbeat is repeated at full pace', () => {
+test('a lost quiescent heartbeat is retried at the normal heartbeat interval', () => {
   const { network, leader, first } = resting();
   network.carried.length = 0;
   network.cut.add(`${leader.id}>${first}`);
@@ -146,7 +146,7 @@ test('a lost heartbeat is repeated at full pace', () => {
   assert.ok(network.carried.every(({ type }) => type !== 'preVoteRequest'));
 });
 
-test('a rest does not extend the lease', () => {
+test("quiescence does not extend the leader's lease", () => {
   const { network, leader, first } = resting();
   network.isolate(leader.id);
   network.input(first, { type: 'wake' });
@@ -157,7 +157,7 @@ test('a rest does not extend the lease', () => {
   assert.ok(network.answers.every(({ type }) => type !== 'readReady'));
 });
 
-test('a resting leader hands over at once', () => {
+test('a quiescent leader transfers leadership immediately', () => {
   const { network, leader, first } = resting();
   network.input(leader.id, { type: 'transferLeadership', to: first });
   assert.ok(network.run(20_000, () => network.leader?.id === first));

@@ -58,7 +58,7 @@ const someCommand: fc.Arbitrary<SessionCommand> = fc.oneof(
   ),
 );
 
-test('a command survives its encoding, and bytes of nobody are nothing', () => {
+test('a session command round-trips through its encoding, and other bytes do not decode as one', () => {
   fc.assert(
     fc.property(someCommand, (command) => {
       assert.deepEqual(decodeSessionCommand(encodeSessionCommand(command)), command);
@@ -72,7 +72,7 @@ test('a command survives its encoding, and bytes of nobody are nothing', () => {
   );
 });
 
-test('however often and in whatever order commands come again, each runs once', () => {
+test('each command is executed once, however often and in whatever order it is retried', () => {
   const someRetries = fc.array(fc.integer({ min: 1, max: 4 }), { maxLength: 40 });
   const someCuts = fc.array(fc.boolean(), { maxLength: 40 });
   const runs = (withSessions: boolean) =>
@@ -119,7 +119,7 @@ function withoutAnswers(_: Uint8Array, application: Uint8Array, index: number): 
   return Uint8Array.from([...header, ...application]);
 }
 
-test('two replicas with the same history write the same bytes', () => {
+test('two replicas with the same history serialize their sessions to the same bytes', () => {
   const commands = [
     { kind: 'open' },
     { kind: 'open' },
@@ -138,7 +138,7 @@ test('two replicas with the same history write the same bytes', () => {
   assert.deepEqual(bytes[0], bytes[1]);
 });
 
-test('answers that the client has are forgotten, and sessions and windows are bounded', () => {
+test('results that the client has acknowledged are discarded, and sessions and windows are bounded', () => {
   const table = new SessionTable(LIMITS);
   let runs = 0;
   const once = (): Uint8Array => {
@@ -159,7 +159,7 @@ test('answers that the client has are forgotten, and sessions and windows are bo
   assert.equal(table.apply(12, run(3, 1, 0), once).kind, 'unknownSession');
 });
 
-test('a proposal hears whether it was replaced, ran, or was passed by a snapshot', () => {
+test('a proposer is told whether its entry was overwritten, applied or skipped by a snapshot', () => {
   const machine = new SessionMachine(new Recorder(), LIMITS);
   machine.proposed(10, 1, 1);
   machine.proposed(11, 2, 1);

@@ -42,7 +42,7 @@ function halfWay(network: Network, straggler: TestHost): void {
   assert.ok(network.run(SECOND, () => straggler.disk.receivedBytes >= 20));
 }
 
-test('replicas cut at the same indices and get the same bytes', () => {
+test('replicas take snapshots at the same indices, with identical bytes', () => {
   const { network, leader } = withLeader();
   for (let count = 0; count < 30; count += 1) {
     network.propose(leader.id, Uint8Array.of(count));
@@ -59,7 +59,7 @@ test('replicas cut at the same indices and get the same bytes', () => {
   assert.equal(firstIndex, snapshot.index - 1, 'two entries are kept below it');
 });
 
-test('a straggler gets the snapshot in order, chunk by chunk, and then the log', () => {
+test('a lagging follower receives the snapshot chunks in order, and then the log', () => {
   const { network, leader, straggler } = withStraggler();
   network.cut.clear();
   network.run(2 * SECOND);
@@ -73,7 +73,7 @@ test('a straggler gets the snapshot in order, chunk by chunk, and then the log',
   assert.deepEqual(straggler.machine, leader.machine);
 });
 
-test('another leader goes on where the first one stopped', () => {
+test('a new leader resumes a snapshot transfer where the previous leader stopped', () => {
   const { network, leader, straggler } = withStraggler();
   halfWay(network, straggler);
   leader.crash(0);
@@ -86,7 +86,7 @@ test('another leader goes on where the first one stopped', () => {
   assert.deepEqual(straggler.machine, network.leader?.machine);
 });
 
-test('a straggler that restarts goes on with what its disk has', () => {
+test('a lagging follower that restarts resumes the snapshot transfer from what is on its disk', () => {
   const { network, leader, straggler } = withStraggler();
   halfWay(network, straggler);
   straggler.crash(0);
@@ -99,7 +99,7 @@ test('a straggler that restarts goes on with what its disk has', () => {
   assert.deepEqual(straggler.machine, leader.machine);
 });
 
-test('a snapshot in use outlives a newer one, and goes when nobody reads it', () => {
+test('a snapshot that is being read is kept after a newer one is taken, and deleted once unused', () => {
   const { network, leader, straggler } = withStraggler();
   halfWay(network, straggler);
   const { index } = statusOf(leader).snapshot;
@@ -117,7 +117,7 @@ test('a snapshot in use outlives a newer one, and goes when nobody reads it', ()
   assert.equal(leader.disk.files.length, 1);
 });
 
-test('bytes that do not match their digest are thrown away, and asked for again', () => {
+test('snapshot data that does not match its digest is discarded and requested again', () => {
   const { network, leader, straggler } = withStraggler();
   halfWay(network, straggler);
   straggler.disk.corruptReceived();
@@ -127,7 +127,7 @@ test('bytes that do not match their digest are thrown away, and asked for again'
   assert.deepEqual(straggler.machine, leader.machine);
 });
 
-test('a leader whose snapshot rots on its disk sends the newest one instead', () => {
+test('a leader whose snapshot is corrupted on disk sends the newest snapshot instead', () => {
   const { network, leader, straggler } = withStraggler();
   halfWay(network, straggler);
   network.isolate(straggler.id);
@@ -144,7 +144,7 @@ test('a leader whose snapshot rots on its disk sends the newest one instead', ()
   assert.deepEqual(straggler.machine, leader.machine);
 });
 
-test('what was installed stays until a slow state machine has taken it over, though a newer one came', () => {
+test('an installed snapshot is kept until a slow state machine has loaded it, even if a newer one arrives', () => {
   const restored = founder([1, 2, 3]);
   const raft = createRaft({ id: 1, restored, random: { below: () => 0 } });
   const snapshotOf = (index: number): Snapshot => ({

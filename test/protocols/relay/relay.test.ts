@@ -34,13 +34,13 @@ const OPENED = heard({ type: 'opened', connection: 7, isEncoded: true });
 const ACCEPTED: RelayInput = { type: 'accepted', ...CARRIED, ...ROUTE };
 
 describe('a relay', () => {
-  test('opens a connection at the peer before it reads from the program here', () => {
+  test('opens a connection at the peer before it reads from the local client', () => {
     const core = relay(LINK);
     assert.deepEqual(words(core.step(ACCEPTED)), ['receive', 'say open']);
     assert.deepEqual(words(core.step(OPENED)), ['send']);
   });
 
-  test('closes a connection once both sides have everything, and not before', () => {
+  test('closes a connection only once both sides have received all data', () => {
     const core = relay(LINK, ACCEPTED, OPENED);
     assert.deepEqual(words(core.step({ type: 'sentAll', ...CARRIED })), ['say ended']);
     assert.deepEqual(core.step(heard({ type: 'ended', connection: 7 })), [
@@ -49,11 +49,11 @@ describe('a relay', () => {
     assert.equal(core.size, 0);
   });
 
-  test('refuses a program at once while no link stands', () => {
+  test('refuses a local client immediately while the link is down', () => {
     assert.deepEqual(words(relay().step(ACCEPTED)), ['close']);
   });
 
-  test('dials only what it was told to accept', () => {
+  test('connects only to addresses that it was configured to allow', () => {
     const core = relay(LINK);
     const asked = (target: string): readonly string[] =>
       words(core.step(heard({ type: 'open', connection: 9, target, isEncoded: true })));
@@ -61,7 +61,7 @@ describe('a relay', () => {
     assert.deepEqual(asked(TARGET), ['dial']);
   });
 
-  test('says again after a cut what may have been lost in the cut', () => {
+  test('retransmits data that may have been lost in a link failure', () => {
     const opening = relay(LINK, ACCEPTED, DOWN);
     assert.deepEqual(words(opening.step(LINK)), ['say held', 'say open']);
     const opened = relay(LINK, ACCEPTED, OPENED);
@@ -70,7 +70,7 @@ describe('a relay', () => {
     assert.deepEqual(words(opened.step(LINK)), ['say held', 'say ended']);
   });
 
-  test('gives up what the peer does not hold any more, and all of it when the peer was started again', () => {
+  test('drops connections that the peer no longer has, and all of them if the peer restarted', () => {
     const inputs = [LINK, ACCEPTED, OPENED];
     assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [7] }))), []);
     assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [] }))), [
@@ -79,12 +79,12 @@ describe('a relay', () => {
     assert.deepEqual(words(relay(...inputs).step({ ...LINK, peerRestarted: true })), ['close']);
   });
 
-  test('holds a connection whose answer was lost, so that the peer does not dial twice', () => {
+  test('keeps a connection whose reply was lost, so that the peer does not connect twice', () => {
     const [said] = relay(LINK, ACCEPTED, DOWN).step(LINK);
     assert.deepEqual(said, { type: 'say', peer: 'b', message: { type: 'held', connections: [7] } });
   });
 
-  test('lets the memory that follows a disk wait for the link', () => {
+  test('accepts a further connection during a link failure, so that the memory stream can follow a disk copy', () => {
     const core = relay(LINK, ACCEPTED, OPENED, DOWN);
     assert.deepEqual(words(core.step({ type: 'accepted', peer: 'b', connection: 8, ...ROUTE })), [
       'receive',
@@ -92,14 +92,14 @@ describe('a relay', () => {
     ]);
   });
 
-  test('times a cut from its beginning, and gives up only while the cut lasts', () => {
+  test('measures a link failure from its start, and times out only while the link is still down', () => {
     const core = relay(LINK, ACCEPTED, OPENED);
     const due: RelayInput = { type: 'cutDue', peer: 'b' };
     const steps = [DOWN, DOWN, LINK, due, DOWN, due].map((input) => words(core.step(input)));
     assert.deepEqual(steps, [['timeCut'], [], ['say held'], [], ['timeCut'], ['close']]);
   });
 
-  test('ends only those late connections that may hold a guest still', () => {
+  test('closes a connection with an overdue handshake only if it may be keeping a VM paused', () => {
     const ends = (stage: Stage, beside: Stage): boolean => {
       const core = relay(LINK, ACCEPTED, { type: 'accepted', peer: 'b', connection: 8, ...ROUTE });
       const stages = new Map<string, Stage>().set('b/7', stage).set('b/8', beside);
@@ -112,12 +112,12 @@ describe('a relay', () => {
     );
   });
 
-  test('sends no frames to a peer that cannot decode them', () => {
+  test('sends no encoded frames to a peer that cannot decode them', () => {
     const plain = heard({ type: 'opened', connection: 7, isEncoded: false });
     assert.deepEqual(words(relay(LINK, ACCEPTED).step(plain)), ['close', 'say closed']);
   });
 
-  test('encodes unless the way is short and unlimited', () => {
+  test('encodes data unless the link has low latency and no rate limit', () => {
     const near = { streams: 4, rttMinUs: 50 };
     assert.equal(shouldEncode(RELAY_DEFAULTS, near), false);
     assert.equal(shouldEncode(RELAY_DEFAULTS, { streams: 2, rttMinUs: 10_000 }), true);
@@ -134,14 +134,14 @@ describe('a relay', () => {
   });
 });
 
-test('a range names each of its ports', () => {
+test('a port range expands to each of its ports', () => {
   assert.deepEqual(parsePlaces('h-1:7-8')?.map(placeName), ['tcp:h-1:7', 'tcp:h-1:8']);
   assert.deepEqual(parsePlaces('/run/vm-1'), [{ path: '/run/vm-1' }]);
   for (const text of ['h:8-7', 'h:1-999', 'h:65535-65536', 'h:7-'])
     assert.equal(parsePlaces(text), null, text);
 });
 
-test('a place is a path or a port, in the ways that people write them', () => {
+test('an address is parsed as a socket path or a port, in the common notations', () => {
   const same: Readonly<Record<string, string>> = {
     '/run/dwcp/ram': 'unix:/run/dwcp/ram',
     'unix:/run/dwcp/ram': 'unix:/run/dwcp/ram',

@@ -47,14 +47,14 @@ class Row {
   }
 }
 
-test('a record reaches a host without a link to its writer, at its true age', () => {
+test('a record is relayed, with its correct age, to a host that has no link to its writer', () => {
   const row = new Row();
   row.round('a', 1);
   row.round('c', 0);
   assert.equal(row.ofA('c')?.writtenUs, 2 * HOUR_US + 2e6);
 });
 
-test('news are written at once, anything else waits for the renewal', () => {
+test('significant changes are published immediately, and others wait for the periodic renewal', () => {
   const row = new Row();
   row.round('a', 1);
   row.round('a', 2, true);
@@ -64,7 +64,7 @@ test('news are written at once, anything else waits for the renewal', () => {
   assert.equal(row.ofA('b')?.body[0], 3);
 });
 
-test('a host that forgot its earlier lives outbids their records', () => {
+test('a host that lost its state publishes records that supersede those of its earlier boots', () => {
   const row = new Row();
   row.round('a', 1);
   row.start('a', 1);
@@ -82,7 +82,7 @@ test('a peer that lags does not bring back the record of a removed host', () => 
   assert.equal(row.ofA('b'), null);
 });
 
-test('malformed messages are dropped, and labels cannot steer a terminal', () => {
+test('malformed messages are dropped, and labels cannot inject terminal control characters', () => {
   assert.equal(decodeRecords(Uint8Array.of(0x0a, 0xff)), null);
   assert.equal(decodeRecords(encodeRecords({ type: 'digest', sums: [] })), null);
   const report = {

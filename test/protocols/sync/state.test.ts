@@ -6,13 +6,13 @@ import { CHUNKS, StateChain } from './state-chain.ts';
 const calm = new StateChain().until();
 const lastUs = ({ arrivedUs }: StateChain) => Math.max(...Object.values(arrivedUs));
 
-test('each host sends the state once, and three copies take little longer than one', () => {
+test('each host uploads the state once, so three copies take little longer than one', () => {
   assert.deepEqual(calm.served, { o: CHUNKS, a: CHUNKS, b: CHUNKS, c: 0 });
   assert.ok(lastUs(calm) < 1.1 * (calm.arrivedUs['a'] ?? 0));
   assert.equal(calm.open.size, 0);
 });
 
-test('a host that dies at any chunk hardly delays the others, and is named', () => {
+test('a host that dies at any chunk barely delays the other hosts, and is reported', () => {
   for (const victim of 'abc') {
     for (let held = 0; held < CHUNKS - 1; held += 6) {
       const chain = new StateChain();
@@ -27,7 +27,7 @@ test('a host that dies at any chunk hardly delays the others, and is named', () 
   }
 });
 
-test('a host that restarts at 90 % fetches 10 %', () => {
+test('a host that restarts after receiving 90 % fetches only the remaining 10 %', () => {
   const chain = new StateChain();
   chain.until(() => chain.shelf('b').size === 0.9 * CHUNKS).kill('b');
   chain.until(() => chain.world.nowUs > 5e6).start('b');
@@ -35,7 +35,7 @@ test('a host that restarts at 90 % fetches 10 %', () => {
   assert.equal(outcome?.ok && outcome.value[1]?.fetchedBytes, 0.1 * CHUNKS);
 });
 
-test('a host that changes or withholds chunks is passed by', () => {
+test('a host that corrupts or withholds chunks is bypassed', () => {
   for (const kind of ['liars', 'misers'] as const) {
     const chain = new StateChain();
     chain[kind].add('a');
@@ -45,19 +45,19 @@ test('a host that changes or withholds chunks is passed by', () => {
   }
 });
 
-test('an origin whose own chunks are wrong hears so', () => {
+test('an origin host whose own chunks are corrupt gets an error', () => {
   const chain = new StateChain();
   chain.liars.add('o');
   const { outcome } = chain.until();
   assert.equal(outcome?.ok === false && outcome.error.code, 'ERR_DWCP_CORRUPT');
 });
 
-test('lost messages cost only time', () => {
+test('lost messages delay the transfer but do not fail it', () => {
   for (let seed = 1; seed <= 10; seed += 1)
     assert.equal(new StateChain(seed, 2_000).until().outcome?.ok, true);
 });
 
-test('an offer with a path for a name or a hash, or with a chunk too large, is dropped', () => {
+test('an offer whose name or hash is a path, or whose chunk size is too large, is dropped', () => {
   const chunk = { hash: 'a'.repeat(64), sizeBytes: 9, storedBytes: 9 };
   const offer = { type: 'offer', name: 's', run: 1, supplier: 'a', chunks: [chunk] } as const;
   assert.deepEqual(decodeState(encodeState(offer)), offer);

@@ -13,10 +13,10 @@ const UNCERTAIN: VmInput = { type: 'admitted', isCertain: false };
 const SURVEY = surveyed({ a: [], c: [] });
 
 for (const [name, answers, host] of [
-  ['pass over a host that refuses', [UNFIT, ADMITTED], 'c'],
-  ['prefer a host that is certain', [UNCERTAIN, ADMITTED], 'c'],
-  ['fall back on a host whose hook may help', [UNCERTAIN, UNFIT], 'a'],
-  ['use the best host of an older release', [OLDER, OLDER], 'a'],
+  ['skip a host that refuses the VM', [UNFIT, ADMITTED], 'c'],
+  ['prefer a host that is certain it can run the VM', [UNCERTAIN, ADMITTED], 'c'],
+  ['fall back to a host whose hook may make the VM runnable', [UNCERTAIN, UNFIT], 'a'],
+  ['use the best-ranked host if all run an older release', [OLDER, OLDER], 'a'],
 ] as const) {
   it(`a start and a failover ${name}`, () => {
     const { known } = new Scene();
@@ -31,7 +31,7 @@ for (const [name, answers, host] of [
   });
 }
 
-it('a start that all hosts refuse names each with its reason', () => {
+it("a VM start that every host refuses reports each host's reason", () => {
   const start = new Start('new', undefined, new Scene().known);
   steps(start, BEGIN, DONE, SURVEY, UNFIT);
   const [end] = start.step(UNFIT);
@@ -39,7 +39,7 @@ it('a start that all hosts refuse names each with its reason', () => {
   assert.equal(end.outcome.error.message, '"new" cannot start on a: no br7; nor on c: no br7');
 });
 
-it('a start on a named host that refuses tries no other', () => {
+it('a VM start on a named host that refuses is not tried on another host', () => {
   const asked = steps(new Start('new', 'c', new Scene().known), BEGIN, DONE, SURVEY, UNFIT);
   assert.deepEqual(asked.slice(2), ['admit c', 'ERR_DWCP_INCOMPATIBLE']);
 });

@@ -40,14 +40,14 @@ test('a claim waits for the link to the owner to fail, and is proposed once', ()
   assert.equal(step({ type: 'answered', outcome }), 'notTaken');
 });
 
-test('a claim is refused when the owner answers, or its link lasts', () => {
+test('a claim is refused if the owner replies or its link stays up', () => {
   for (const input of [{ type: 'ownerHeard' }, { type: 'review', nowUs: 10 }] as const) {
     const step = claim(Object.assign(new Scene(), { dead: [] }));
     assert.deepEqual([step(REVIEW), step(input)], ['awaitOwner', 'ownerAnswers']);
   }
 });
 
-test('a claim does not pass to an owner that came while it waited', () => {
+test('a waiting claim does not take the VM from a new owner that appeared in the meantime', () => {
   const scene = Object.assign(new Scene(), { dead: ['c'] });
   const step = claim(scene);
   step(REVIEW);
@@ -55,7 +55,7 @@ test('a claim does not pass to an owner that came while it waited', () => {
   assert.equal(step(REVIEW), 'overtaken');
 });
 
-test('a claim does not revive an old process on this host, whether that answers or not', () => {
+test('a claim does not resume a stale VM process on this host, whether or not that process responds', () => {
   assert.equal(claim(new Scene(), { guest: () => ({ migrationId: null }) })(REVIEW), 'oldCopyHere');
   assert.equal(claim(new Scene(), { silentPid: () => 77 })(REVIEW), 'silentCopyHere');
 });

@@ -47,7 +47,7 @@ test('no kind of VM starts on a disk that another VM of the cluster writes to', 
   assert.ok(isRefused(qemu('rbd:vms/a:id=vms'), domain(ceph('mon'))));
 });
 
-test('a disk may have two writers only if both expect that', () => {
+test('a disk may have two writers only if both VMs declare it shared', () => {
   const shareable = domain(block('<shareable/>'));
   assert.ok(!isRefused(shareable, shareable));
   assert.ok(!isRefused(qemu(LUN, '-device', 'scsi-hd,share-rw=on'), shareable));
@@ -55,7 +55,7 @@ test('a disk may have two writers only if both expect that', () => {
   assert.ok(isRefused(domain(block()), shareable));
 });
 
-test('readers, and disks that only have the same name, prevent no start', () => {
+test('read-only users of a disk, and different disks with the same name, do not prevent a start', () => {
   assert.ok(!isRefused(domain(block()), domain(block('<readonly/>'))));
   for (const option of ['snapshot=on', 'snapshot=yes', 'readonly', 'readonly=yes'])
     assert.ok(!isRefused(qemu(`${LUN},${option}`), domain(block())), option);
@@ -63,7 +63,7 @@ test('readers, and disks that only have the same name, prevent no start', () => 
   assert.ok(!isRefused(domain(ceph('mon')), domain(ceph('other'))));
 });
 
-test('a host reports a domain that writes to the disk, and tells it from the VM by its UUID', () => {
+test('a host reports a libvirt domain that writes to the disk, and distinguishes it from the VM by UUID', () => {
   const scene = new Scene();
   const spec = domain(block());
   scene.domains.set('d', { spec, autostart: false });
@@ -81,7 +81,7 @@ test('a host reports a domain that writes to the disk, and tells it from the VM 
   assert.deepEqual([answer('own'), answer('clone')], ['ok', 'ERR_DWCP_GUEST_STATE']);
 });
 
-test('of two writers on a dead host one fails over, unless that host has come back', () => {
+test('only one of two VMs that write to one disk fails over from a dead host, unless that host has returned', () => {
   const scene = new Scene();
   const spec = domain(block());
   for (const vm of ['v', 'w']) scene.domains.set(vm, { spec, autostart: false });

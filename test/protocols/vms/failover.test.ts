@@ -29,7 +29,7 @@ describe('the failover target', () => {
     return takeover;
   }
 
-  it('fences, claims and boots, in that order', () => {
+  it('fences the old host, claims the VM and boots it, in that order', () => {
     assert.deepEqual(steps(claimed(new Scene()), DONE, DONE), ['boot', 'audit, ok']);
   });
 
@@ -38,7 +38,7 @@ describe('the failover target', () => {
     assert.equal(shown(claimed(new Scene()).step(FAILED)), ERROR.code);
   });
 
-  it('asks its peers in turn if its own command fails, but not under PBFT', () => {
+  it('asks its peers in turn to fence if its own fence command fails, but not under PBFT', () => {
     const broken: VmInput = { type: 'failed', error: new DwcpError(COMMAND_FAILED, 'no route') };
     const log = new OwnershipMachine({ initialVoters: ['a', 'b', 'c', 'd'] });
     const takeover = fencing(Object.assign(new Scene(), { log }));
@@ -76,7 +76,7 @@ describe('the failover target', () => {
 });
 
 describe('a voter', () => {
-  it('vouches for the failover target only after its own fencing', () => {
+  it('endorses the failover target only after it has fenced the old host itself', () => {
     const vouch = new Vouch('v', 'c', new Scene().known);
     assert.deepEqual(steps(vouch, BEGIN, DONE), ['catchUp', 'fenceOwner']);
     const command = { type: 'vouch', vm: 'v', epoch: 1, host: 'a', inFavourOf: 'c' };
@@ -88,7 +88,7 @@ describe('the leader', () => {
   const choice = (scene: Scene, running: Record<string, string[]> = { a: [], c: [] }) =>
     steps(new Failover('v', scene.known), BEGIN, surveyed(running))[1];
 
-  it('avoids the destination of a broken migration, and hosts with old disks', () => {
+  it('does not fail over to the destination of a broken migration, or to hosts with stale disks', () => {
     const scene = new Scene();
     assert.equal(choice(scene), 'admit a');
     assert.equal(choice(Object.assign(new Scene(), { stale: ['a'] })), 'admit c');
@@ -97,19 +97,19 @@ describe('the leader', () => {
     assert.equal(choice(scene, { a: [] }), 'admit a', 'unless no other host is left');
   });
 
-  it('leaves a VM that has a frozen copy or local disks', () => {
+  it('does not fail over a VM that has a frozen copy or local disks', () => {
     assert.equal(choice(new Scene(), { a: [], c: ['v'] }), 'ERR_DWCP_GUEST_STATE');
     const { known } = Object.assign(new Scene(), { diskHost: 'b' });
     assert.equal(shown(new Failover('v', known).step(BEGIN)), 'ERR_DWCP_LOCAL_DISK');
   });
 
-  it('asks the other voters to vouch first under PBFT', () => {
+  it('first asks the other voters to endorse the failover under PBFT', () => {
     const { known } = Object.assign(new Scene(), { engine: 'pbft' });
     const asked = steps(new Failover('v', known), BEGIN, surveyed({ a: [] }), ADMITTED, DONE);
     assert.deepEqual(asked, ['survey', 'admit a', 'vouch b,c,d', 'inherit a']);
   });
 
-  it('tries urgent VMs first, one at a time, warns once, and stops when it no longer leads', () => {
+  it('fails over urgent VMs first, one at a time, warns once, and stops when it loses leadership', () => {
     const scene = new Scene();
     const priorityOf = (vm: string): VmRules['priority'] => (vm === 'w' ? 'urgent' : 'normal');
     const queue = new FailoverQueue(scene.known, priorityOf);
@@ -154,7 +154,7 @@ it('a failover passes over each host whose storage is not mounted', () => {
   ]);
 });
 
-it('failed fencing postpones all VMs of the host, while another failure concerns one VM', () => {
+it("failed fencing postpones the failover of all of a host's VMs, while other failures affect one VM", () => {
   const after = (code: DwcpError['code']) => {
     const queue = new FailoverQueue(new Scene().known, () => 'normal');
     const due = () => queue.step({ type: 'due', hosts: ['b'] }).length;

@@ -50,7 +50,7 @@ function shown(effects: readonly FenceEffect<string>[]): string {
   return texts.join(', ');
 }
 
-test('the command runs once the host was dead for long enough, and once for all its VMs', () => {
+test('the fence command runs after a host has been dead for long enough, and only once for all its VMs', () => {
   const scene = new FenceScene();
   scene.nowUs = 9_999;
   assert.match(scene.prove('v'), /has not passed/);
@@ -62,7 +62,7 @@ test('the command runs once the host was dead for long enough, and once for all 
   assert.match(scene.prove('late'), /after the fencing command started/);
 });
 
-test('a failed command proves nothing, and is repeated after a pause', () => {
+test('a failed fence command does not count as fencing, and is retried after a delay', () => {
   const scene = new FenceScene();
   scene.nowUs = 10_000;
   scene.prove('v');
@@ -72,7 +72,7 @@ test('a failed command proves nothing, and is repeated after a pause', () => {
   assert.deepEqual([scene.prove('v'), scene.end(2)], ['runCommand 2', 'v off under 1']);
 });
 
-test('a host that answers or starts while the command runs is not fenced', () => {
+test('a host that responds or restarts while the fence command runs does not count as fenced', () => {
   for (const starts of [false, true]) {
     const scene = new FenceScene();
     scene.nowUs = 10_000;
@@ -83,7 +83,7 @@ test('a host that answers or starts while the command runs is not fenced', () =>
   }
 });
 
-test('the command is killed when its host comes back, and its late success proves nothing', () => {
+test('the fence command is killed when its target host returns, and a late success is ignored', () => {
   const scene = new FenceScene();
   scene.nowUs = 10_000;
   scene.prove('v');
@@ -106,7 +106,7 @@ test('a host that came back and died again is fenced again', () => {
   assert.equal(scene.prove('v'), 'runCommand 2');
 });
 
-test('time without a leader does not count', () => {
+test('time without a leader does not count toward the fencing delay', () => {
   const scene = new FenceScene();
   Object.assign(scene, { nowUs: 100_000, leader: null });
   scene.look();
@@ -114,12 +114,12 @@ test('time without a leader does not count', () => {
   assert.match(scene.prove('v'), /has not passed/);
 });
 
-test("a host whose state differs from the quorum's fences nobody", () => {
+test("a host whose state differs from the quorum's does not fence other hosts", () => {
   const scene = Object.assign(new FenceScene(), { nowUs: 10_000, isOutvoted: true });
   assert.match(scene.prove('v'), /has not fenced/);
 });
 
-test('nothing is fenced without a command', () => {
+test('no host is fenced if no fence command is configured', () => {
   assert.match(new FenceScene([]).prove('v'), /is not set/);
 });
 

@@ -24,7 +24,7 @@ function shutdownWith(vms: 'stop' | 'migrate') {
 
 const leaving = { migrationId: 'out', vm: 'v', isLeaving: true };
 
-test('all guests get their button at once and repeatedly, and one that ignores it is killed', () => {
+test('all VMs get repeated power button presses in parallel, and a VM that ignores them is killed', () => {
   const { core, at } = shutdownWith('stop');
   assert.equal(at(0, { v: 'running', w: 'running' }), 'pressButton v, pressButton w');
   assert.equal(at(1, { v: 'running' }), '');
@@ -42,7 +42,7 @@ test('a paused VM is resumed to shut down, and killed if it stays paused', () =>
   assert.equal(at(30, { w: 'paused' }), 'kill w');
 });
 
-test('a frozen VM is never touched, and delays the host only up to the limit', () => {
+test("a VM frozen for switchover is left alone, and delays the host's shutdown only up to the timeout", () => {
   const { core, at } = shutdownWith('stop');
   assert.deepEqual(
     [0, 159, 160].map((second) => at(second, { v: 'other' })),
@@ -52,7 +52,7 @@ test('a frozen VM is never touched, and delays the host only up to the limit', (
   assert.deepEqual(core.progress, { isOver: true, remaining: ['v'], killed: [] });
 });
 
-test('an incoming migration is cancelled at once, and an outgoing one after a while', () => {
+test('host shutdown cancels an incoming migration immediately, and an outgoing one after a delay', () => {
   const { at } = shutdownWith('stop');
   const migrations = [leaving, { migrationId: 'in', vm: 'w', isLeaving: false }];
   assert.equal(at(0, { v: 'running' }, { migrations }), 'cancel in');
@@ -61,7 +61,7 @@ test('an incoming migration is cancelled at once, and an outgoing one after a wh
   assert.equal(at(130, { v: 'running' }), 'pressButton v');
 });
 
-test('a VM that an evacuation leaves out shuts down at once, and a slow one after the limit', () => {
+test('a VM that the evacuation skips shuts down immediately, and one that migrates slowly after the timeout', () => {
   const { at } = shutdownWith('migrate');
   const both = { v: 'running', w: 'running' } as const;
   const moving = { planned: ['v'], migrations: [leaving] };
@@ -73,7 +73,7 @@ test('a VM that an evacuation leaves out shuts down at once, and a slow one afte
   assert.equal(at(101, { v: 'running' }), 'pressButton v');
 });
 
-test('an evacuation that stalls, as without a quorum, is given up early', () => {
+test('an evacuation that stalls, for example without a quorum, is abandoned early', () => {
   const { at } = shutdownWith('migrate');
   const steps = [2, 29, 30, 31].map((second) => at(second, { v: 'running' }, { planned: ['v'] }));
   assert.deepEqual(steps, ['evacuate', '', 'endEvacuation', 'pressButton v']);

@@ -7,7 +7,7 @@ const poll = (core: PowerButtons, nowUs: number, ...qemus: string[]) =>
     .step({ type: 'poll', nowUs, qemus })
     .map((effect) => ('qemu' in effect ? effect.qemu : effect.type));
 
-test('a silent QEMU is awaited until the limit, and does not hold up the others', () => {
+test('an unresponsive QEMU is awaited until the timeout, and does not delay the other VMs', () => {
   const core = new PowerButtons(10);
   assert.deepEqual(poll(core, 0, 'frozen', 'booting'), ['frozen', 'booting', 'pollAt']);
   core.step({ type: 'pressed', qemu: 'booting', guest: 'running' });
@@ -17,7 +17,7 @@ test('a silent QEMU is awaited until the limit, and does not hold up the others'
   assert.deepEqual(poll(core, 10, 'frozen'), ['finish']);
 });
 
-test('a paused guest is not awaited', () => {
+test('shutdown does not wait for a paused VM to react to the power button', () => {
   const core = new PowerButtons(10);
   poll(core, 0, 'db');
   core.step({ type: 'pressed', qemu: 'db', guest: 'paused' });

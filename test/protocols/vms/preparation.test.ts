@@ -20,7 +20,7 @@ function preparing(scene: Scene): Takeover {
   return takeover;
 }
 
-test('a failover target claims the VM only if its program accepts it and the owner stays off', () => {
+test('a failover target claims the VM only if its preparation hook accepts it and the owner stays off', () => {
   assert.deepEqual(steps(preparing(new Scene()), DONE), ['claim']);
   assert.deepEqual(steps(preparing(new Scene()), REFUSED), [REFUSAL.code]);
   const scene = new Scene();
@@ -29,7 +29,7 @@ test('a failover target claims the VM only if its program accepts it and the own
   assert.deepEqual(steps(takeover, DONE), ['ERR_DWCP_NOT_OWNER']);
 });
 
-test("a failover goes on after a program's refusal, but not after another error of that code", () => {
+test('a failover continues after a preparation hook refuses, but not after another error with the same code', () => {
   const after = (failure: VmInput): readonly string[] => {
     const inputs = [BEGIN, surveyed({ a: [], c: [] }), ADMITTED, failure];
     return steps(new Failover('v', new Scene().known), ...inputs).slice(2);
@@ -39,7 +39,7 @@ test("a failover goes on after a program's refusal, but not after another error 
   assert.deepEqual(after({ type: 'failed', error }), ['inherit a', REFUSAL.code]);
 });
 
-test('a claim that may resume a frozen copy is proposed only once the program has accepted', () => {
+test('a claim that may resume a frozen copy is proposed only after the preparation hook has accepted', () => {
   const claim = (choice: ClaimRequest['choice'], ...inputs: ClaimInput[]): readonly string[] => {
     const by = { type: 'migrated', migrationId: 'm', from: 'a' } as const;
     const entry = { ...(new Scene().log.get('v') ?? assert.fail()), by };

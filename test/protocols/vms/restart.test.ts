@@ -58,7 +58,7 @@ function report(
 const isWanted = ({ known }: Scene) => isRestartWanted('x', known);
 const waitsFor = ({ known }: Scene) => waitingVms(known, new Map())[0]?.waitsFor ?? '';
 
-test('a crash restarts a VM at once, a shutdown at the next boot, and a stop never', () => {
+test('a VM restarts immediately after a crash, at the next boot after a host shutdown, and never after a stop', () => {
   const endings = [
     'crashed',
     'hostDown',
@@ -77,13 +77,13 @@ test('a crash restarts a VM at once, a shutdown at the next boot, and a stop nev
   );
 });
 
-test('a VM without autostart or fencing stays off, and is shown', () => {
+test('a VM without autostart or fencing stays off, and is reported as down', () => {
   const scene = Object.assign(ended('crashed'), { hasAutostart: false });
   assert.ok(!isWanted(scene));
   assert.match(waitsFor(scene), /crashed on a; run "dwcp vm start x"/);
 });
 
-test('the wanted state outlasts failed starts and a snapshot of the log', () => {
+test("a VM's desired state survives failed starts and a snapshot of the log", () => {
   const scene = ended('crashed');
   run(scene, 'c', false);
   scene.log.apply({ type: 'waits', vm: 'x', host: 'c', obstacle: error.message });
@@ -92,7 +92,7 @@ test('the wanted state outlasts failed starts and a snapshot of the log', () => 
   assert.deepEqual([isWanted(copy), waitsFor(copy)], [true, error.message]);
 });
 
-test('a later run, a stop, a claim or the removal of the definition ends it, despite a late report', () => {
+test('a later run, a stop, a claim or removing the definition cancels a pending restart, despite a late crash report', () => {
   const changes = [
     (scene: Scene) => run(scene, 'a'),
     (scene: Scene) => run(scene, 'b'),
@@ -111,14 +111,14 @@ test('a later run, a stop, a claim or the removal of the definition ends it, des
   }
 });
 
-test("under PBFT only a VM's own host may change its wanted state", () => {
+test("under PBFT only a VM's own host may change its desired state", () => {
   const { log } = ended('crashed');
   const stop = { type: 'ended', vm: 'x', epoch: 1, ending: 'stopped', bootId: null } as const;
   const by = (host: string) => log.wanted.apply({ ...stop, host }, log.histories.get('x'), false);
   assert.deepEqual([by('c'), by('a')], ['otherOwner', null]);
 });
 
-test('a stop is logged first, and also ends a restart in progress', () => {
+test('a stop is first recorded in the log, and also cancels a restart in progress', () => {
   const scene = ended('hostDown');
   const boot = { ...bootAction('x', SPEC, scene.known), isRestart: true } as const;
   assert.equal(refusalToOpen('x', boot, scene.known), null);
@@ -129,7 +129,7 @@ test('a stop is logged first, and also ends a restart in progress', () => {
   assert.deepEqual(steps(stop, DONE, DONE), ['ended', 'unregister']);
 });
 
-test('a VM that went down with its host can be stopped without it, and then does not fail over', () => {
+test('a VM on a dead host can be stopped without that host, and then does not fail over', () => {
   const scene = ended('stopped');
   const { log, known } = scene;
   log.apply({ type: 'register', vm: 'x', host: 'c' });
@@ -176,7 +176,7 @@ test('only the leader restarts the VM of a dead host, and only one that fencing 
     assert.equal(first(change), undefined);
 });
 
-test('the fifth crash within ten minutes is the last, and rarer crashes never are', () => {
+test('a VM is not restarted after its fifth crash in ten minutes, but always after less frequent crashes', () => {
   const restarts = (everyUs: number) => {
     const scene = ended('crashed');
     const loop = new RestartLoop(scene.known, 0);
@@ -204,7 +204,7 @@ test('a drained host boots nothing, even if the drain came during the start', ()
   assert.match(refusalToOpen('x', boot, scene.known)?.hint ?? '', /dwcp host restore a/);
 });
 
-test('the log takes wanted states only once every host supports data format 4', () => {
+test('the log accepts desired states only once every host supports data format 4', () => {
   const log = new OwnershipMachine({ initialVoters: ['a', 'b'] });
   const latest = nonceOf('0'.repeat(16), '1');
   const older = latest.replace('.v4', '');
@@ -227,7 +227,7 @@ test('autostart is refused while a host may run an older release', () => {
   assert.equal(shown(define.step(DONE)), 'ERR_DWCP_UNSUPPORTED');
 });
 
-test('a VM that did not resume after its migration is shown by its destination', (t) => {
+test('a VM that did not resume after its migration is reported by its destination', (t) => {
   const scene = ended('stopped', 'b');
   const { log } = scene;
   const epoch = log.apply({ type: 'register', vm: 'x', host: 'b' }).vm?.epoch ?? assert.fail();
@@ -240,7 +240,7 @@ test('a VM that did not resume after its migration is shown by its destination',
   assert.equal(waitsFor(scene), '');
 });
 
-test('a guest that ignores a stop gets a warning, but the next run of a stopped VM does not', () => {
+test('a warning is raised for a guest that ignores a stop, but not for the next run of a stopped VM', () => {
   const scene = Object.assign(ended('stopped'), { processes: ['x'] });
   const { vm } = scene.log.apply({ type: 'register', vm: 'x', host: 'a' });
   assert.deepEqual(unfinishedStops(scene.known), []);
@@ -248,7 +248,7 @@ test('a guest that ignores a stop gets a warning, but the next run of a stopped 
   assert.match(unfinishedStops(scene.known).join(), /^x was asked to stop but still runs/);
 });
 
-test('a VM that is slow to start keeps no other from restarting, and is not tried twice', () => {
+test('a VM that is slow to start does not block other restarts, and is not started twice', () => {
   const scene = ended('hostDown');
   scene.log.apply({ ...DEFINITION, key: `${DEFINITION_PREFIX}y`, revision: 0, text: '{}' });
   assert.ok(report(scene, run(scene, 'a', true, 'y'), 'hostDown', 'a', 'now', 'y'));

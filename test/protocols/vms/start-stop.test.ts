@@ -14,24 +14,24 @@ function restartOnB({ log }: Scene): void {
   log.apply({ type: 'register', vm: 'v', host: 'b' });
 }
 
-describe('a start', () => {
+describe('starting a VM', () => {
   const choice = (scene: Scene, vm: string, survey: VmInput, wanted?: string) =>
     steps(new Start(vm, wanted, scene.known), BEGIN, DONE, survey)[2];
 
-  it('is refused while the VM runs, or its owner is silent', () => {
+  it('is refused while the VM runs, or its owner is unreachable', () => {
     const scene = new Scene();
     assert.equal(choice(scene, 'v', surveyed({ a: [], b: [], c: ['v'] })), 'ERR_DWCP_GUEST_STATE');
     assert.equal(choice(scene, 'v', surveyed({ a: [], c: [] })), 'ERR_DWCP_NOT_OWNER');
   });
 
-  it('goes to the host of the local disks, and never to one with old disks', () => {
+  it("uses the host that has the VM's local disks, and never a host with stale disks", () => {
     assert.equal(choice(Object.assign(new Scene(), { diskHost: 'c' }), 'new', ALL_IDLE), 'admit c');
     const scene = Object.assign(new Scene(), { stale: ['a'] });
     assert.equal(choice(scene, 'new', ALL_IDLE), 'admit b');
     assert.equal(choice(scene, 'v', ALL_IDLE, 'a'), 'ERR_DWCP_LOCAL_DISK');
   });
 
-  it('has an idle owner give the name up, and ends once the log shows the new owner', () => {
+  it('makes an owner that is not running the VM unregister it, and completes once the log shows the new owner', () => {
     const scene = new Scene();
     const start = new Start('v', 'c', scene.known);
     const asked = steps(start, BEGIN, DONE, ALL_IDLE, ADMITTED, DONE, DONE, CHANGED);
@@ -49,7 +49,7 @@ describe('a start', () => {
     assert.equal(shown(start.step(CHANGED)), 'ok');
   });
 
-  it('is judged again by the starting host, after it has caught up', () => {
+  it('is validated again by the starting host, after it has caught up with the log', () => {
     const scene = new Scene();
     const boot = procedureFor({ type: 'start', vm: 'new' }, scene.known);
     assert.equal(shown(boot.step(BEGIN)), 'catchUp');
@@ -58,8 +58,8 @@ describe('a start', () => {
   });
 });
 
-describe('a stop', () => {
-  it('ends when the VM has stopped, also if it was started again at once', () => {
+describe('stopping a VM', () => {
+  it('completes when the VM has stopped, even if it was restarted immediately', () => {
     const scene = Object.assign(new Scene(), { dead: [] });
     const [first, second] = [new Stop('v', {}, scene.known), new Stop('v', {}, scene.known)];
     for (const stop of [first, second]) {
@@ -70,12 +70,12 @@ describe('a stop', () => {
     assert.equal(shown(second.step(CHANGED)), 'ok');
   });
 
-  it('first opens a link to an owner that has none', () => {
+  it('first connects to the owner if there is no link to it', () => {
     const stop = new Stop('v', {}, new Scene().known);
     assert.deepEqual(steps(stop, BEGIN, surveyed({ b: ['v'] })), ['survey', 'stop b']);
   });
 
-  it('of a VM said to be off is refused while any host has a copy', () => {
+  it('that is declared already off is refused while any host has a copy of it', () => {
     const { known } = Object.assign(new Scene(), { dead: [] });
     const after = (survey: VmInput) =>
       steps(new Stop('v', { alreadyOff: true }, known), BEGIN, survey)[1];
@@ -83,7 +83,7 @@ describe('a stop', () => {
     assert.equal(after(ALL_IDLE), 'alreadyOff b');
   });
 
-  it('that arrives late leaves a later run of the VM alone', () => {
+  it('does not affect a later run of the VM if the request arrives late', () => {
     for (const [options, action] of [
       [{ force: true }, 'stopGuest'],
       [{ alreadyOff: true }, 'unregister'],
@@ -101,7 +101,7 @@ describe('a stop', () => {
   });
 });
 
-it('under PBFT a host serves only those requests of a peer that it can prove itself', () => {
+it('under PBFT a host serves only those peer requests that it can verify itself', () => {
   const requests: readonly VmRequest[] = [
     ...(['start', 'giveUp', 'alreadyOff', 'inherit'] as const).map((type) => ({ type, vm: 'v' })),
     { type: 'stop', vm: 'v', force: true },
@@ -115,7 +115,7 @@ it('under PBFT a host serves only those requests of a peer that it can prove its
   );
 });
 
-it('under PBFT an owner that does not run the VM says how to free its name', () => {
+it('under PBFT an owner that is not running the VM reports how to unregister it', () => {
   const { known } = Object.assign(new Scene(), { engine: 'pbft' });
   const refusal = refusalOfPeer({ type: 'giveUp', vm: 'v' }, known);
   assert.match(refusal?.hint ?? '', /dwcp vm stop v --already-off/);

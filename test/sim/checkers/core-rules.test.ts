@@ -120,7 +120,7 @@ async function rulesWith(files: string, [, code, mistake = 'false']: Bug): Promi
 const nodes = [installedNode(false), installedNode(true)];
 
 for (const name of Object.keys(CORE_RULES)) {
-  test(`core/${name} catches its bug`, async () => {
+  test(`the checker core/${name} catches the bug that it is meant to catch`, async () => {
     const findings = (rules: CoreRules): readonly string[] =>
       nodes.flatMap(
         ({ log, vms }) =>

@@ -6,7 +6,7 @@ import { migrationScenario } from '../../../sim/scenarios/migration.ts';
 
 const small = { hosts: 3, timing: { chaosUs: 10_000_000 }, workload: { operations: 200 } };
 
-test('a VM arrives over a dedicated connection, and through the engine when that breaks', () => {
+test('a VM migrates over a dedicated connection, and through the transfer engine if that connection breaks', () => {
   const scenario = migrationScenario({ hasTrustedNetwork: true, hasQemuFaults: true });
   const unseen = new Set([
     'a QEMU arrived over a dedicated connection',

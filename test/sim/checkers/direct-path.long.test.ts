@@ -17,7 +17,7 @@ const run = (seed: number) =>
 const finds = (checker: string, pattern: RegExp) => () =>
   assertFound({ checker, pattern, seeds: 20, run });
 
-test('shared RAM moves under faults, and outlives destination QEMUs and agents', () => {
+test('VMs with shared RAM migrate under faults, and survive crashes of destination QEMUs and agents', () => {
   const unseen = new Set([
     'a QEMU arrived by the direct path',
     'a destination QEMU took over former RAM',
@@ -31,7 +31,7 @@ test('shared RAM moves under faults, and outlives destination QEMUs and agents',
   assert.deepEqual([...unseen], []);
 });
 
-test("a disk's read that lands after the scan is caught", () => {
+test('the checkers catch a disk read that writes to RAM after the dirty scan', () => {
   const undrained = (execute: Execute): Execute =>
     function (this: SimQemuProcess, command, args, done) {
       execute.call(this, command === 'transaction' ? 'query-status' : command, args, done);
@@ -40,7 +40,7 @@ test("a disk's read that lands after the scan is caught", () => {
   planted(SimQemuProcess.prototype, 'execute', undrained, found);
 });
 
-test('a destination QEMU that starts on the file of an earlier visit is caught', () => {
+test("the checkers catch a destination QEMU that starts on a RAM file left from the VM's earlier stay", () => {
   const onOldFile = (start: HostGuests['start']): HostGuests['start'] =>
     function (this: HostGuests, spec) {
       const earlier = [...this.processes.values()].find(({ vm }) => vm === spec.vm);
@@ -49,7 +49,7 @@ test('a destination QEMU that starts on the file of an earlier visit is caught',
   planted(HostGuests.prototype, 'start', onOldFile, finds('guest-writes', /vm-q.* it had done/));
 });
 
-test('a throttle that outlasts its migration is caught', () => {
+test('the checkers catch a throttle that stays on after its migration', () => {
   const scenario = migrationScenario({ hasSharedRam: true, hasThrottle: true });
   const throttling = (seed: number) => simulate(scenario, { seed, ...small });
   const found = () =>
@@ -57,7 +57,7 @@ test('a throttle that outlasts its migration is caught', () => {
   planted(SimQemuProcess.prototype, 'liftThrottle', () => () => {}, found);
 });
 
-test('a source that is frozen before its devices left is caught', () => {
+test('the checkers catch a source that is frozen before its device state was sent', () => {
   const frozenAtOnce = (execute: Execute): Execute =>
     function (this: SimQemuProcess, command, args, done) {
       if (command === 'migrate-continue') this.freeze(done);
@@ -66,7 +66,7 @@ test('a source that is frozen before its devices left is caught', () => {
   planted(SimQemuProcess.prototype, 'execute', frozenAtOnce, finds('devices-left', /vm-q/));
 });
 
-test('a nested guest that starts during a migration, held or not, loses writes unless KVM reports it', () => {
+test('a nested guest started during a migration, held or not, loses writes unless KVM reports the nested guest', () => {
   const scenario = migrationScenario({ hasSharedRam: true, hasHolds: 'drawn' });
   withNestedGuests('reported', () => {
     for (let seed = 1; seed <= 4; seed += 1)

@@ -35,7 +35,7 @@ const read: RegisterInput = { op: 'read' };
 const write = (value: unknown): RegisterInput => ({ op: 'write', value });
 const cas = (expect: unknown, value: unknown): CasRegisterInput => ({ op: 'cas', expect, value });
 
-test('histories known good are linearizable', () => {
+test('known-good histories are reported as linearizable', () => {
   const good: readonly (readonly Row[])[] = [
     [],
     [[1, 0, 1, read, null]],
@@ -73,7 +73,7 @@ test('histories known good are linearizable', () => {
   for (const rows of good) assert.equal(verdict(models.register, rows), 'linearizable');
 });
 
-test('histories known bad are violations', () => {
+test('known-bad histories are reported as violations', () => {
   const bad: readonly (readonly Row[])[] = [
     [[1, 0, 1, read, 7]],
     // A stale read.
@@ -109,7 +109,7 @@ test('histories known bad are violations', () => {
   for (const rows of bad) assert.equal(verdict(models.register, rows), 'violation');
 });
 
-test('compare-and-swap is judged by what it answered', () => {
+test('a compare-and-swap is checked against the result that it returned', () => {
   const wins: readonly Row[] = [
     [1, 0, 1, write(1)],
     [1, 2, 9, cas(1, 2), true],
@@ -185,7 +185,7 @@ function dumb(ops: readonly Operation<CasRegisterInput, unknown>[]): boolean {
   return search(model.initial(), ops);
 }
 
-test('the verdict is that of a search through every order', () => {
+test('the checker agrees with a brute-force search of all orderings', () => {
   const value = fc.integer({ min: 0, max: 2 });
   const operation = fc
     .record({
@@ -216,7 +216,7 @@ test('the verdict is that of a search through every order', () => {
   assert.ok(verdicts.linearizable > 500 && verdicts.violation > 500, JSON.stringify(verdicts));
 });
 
-test('registers whose writes all differ get the same verdict without a search', () => {
+test('register histories with unique writes get the same verdict from the fast path as from the search', () => {
   const operation = fc.record({
     callUs: fc.integer({ min: 0, max: 12 }),
     takesUs: fc.option(fc.integer({ min: 0, max: 8 }), { freq: 4 }),
@@ -275,7 +275,7 @@ function honestHistory(options: {
     });
 }
 
-test('it stays fast on long histories, good and bad, with many outcomes unknown', () => {
+test('the checker stays fast on long valid and invalid histories with many unknown outcomes', () => {
   for (const [operations, clients, unknownPercent, values] of [
     [20_000, 8, 0, 20_000],
     [5_000, 40, 5, 5_000],
@@ -317,7 +317,7 @@ function corrupted(
 /** This takes seconds on an idle machine, but the whole suite shares two cores. */
 const SOON_MS = 40_000;
 
-test('long bad histories of compare-and-swap with unknown outcomes are violations within seconds', () => {
+test('long invalid compare-and-swap histories with unknown outcomes are rejected within seconds', () => {
   for (const [clients, unknownPercent, values, lies] of [
     [4, 3, 5, 0],
     [8, 5, 5, 40],
@@ -344,7 +344,7 @@ test('long bad histories of compare-and-swap with unknown outcomes are violation
   }
 });
 
-test('what has no order even if unknown operations repeat has none, and never the other way round', () => {
+test('the relaxed check, in which unknown operations may repeat, never rejects a linearizable history', () => {
   const value = fc.integer({ min: 0, max: 2 });
   const operation = fc
     .record({
@@ -383,13 +383,13 @@ test('what has no order even if unknown operations repeat has none, and never th
   assert.ok(proofs > 500 && proofs > violations * 0.8, `${proofs} of ${violations} violations`);
 });
 
-test('out of time the verdict is unknown', () => {
+test('the verdict is unknown when the checker runs out of time', () => {
   const shape = { operations: 5_000, clients: 8, unknownPercent: 0, values: 5 };
   const { verdict } = checkLinearizability(models.casRegister, honestHistory(shape), { maxMs: -1 });
   assert.equal(verdict, 'unknown');
 });
 
-test('a hard key gets the time that easy keys did not need', (t) => {
+test('a key that is hard to check gets the time budget that easy keys did not use', (t) => {
   let nowMs = 0;
   t.mock.method(performance, 'now', () => nowMs);
   const model: Model<number, number, null> = {

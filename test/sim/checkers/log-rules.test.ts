@@ -84,7 +84,7 @@ const BUGS: Record<string, Bug> = {
 const [raft, pbft] = [installedNode(false).log.machine, installedNode(true).log.machine];
 
 for (const [name, rule] of Object.entries(LOG_RULES)) {
-  test(`log/${name} catches its bug`, () => {
+  test(`the checker log/${name} catches the bug that it is meant to catch`, () => {
     const findingWith = (bug?: Bug) => {
       const trial = new Trial(name.includes('pbft') ? pbft : raft, 'web');
       bug?.(trial);

@@ -6,7 +6,7 @@ import { SimOpener, SimSealer } from '../../../sim/transport/bulk/seal.ts';
 
 const SECRET = 'aa';
 
-test('the same secret in two directions, or in two lives, is caught at the first frame', () => {
+test('reusing a secret in both directions or after a restart is caught at the first frame', () => {
   const nonces = new Nonces();
   new SimSealer('host-0#1 to host-1, session 1', SECRET, nonces).encryptSmall(64);
   assert.equal(nonces.look(), null);
@@ -14,7 +14,7 @@ test('the same secret in two directions, or in two lives, is caught at the first
   assert.match(nonces.look()?.message ?? '', /with the key of host-0#1/);
 });
 
-test('a chunk may go out again as it was, and nothing else may under its nonce', () => {
+test('a nonce may be reused to resend an identical chunk, but for nothing else', () => {
   const nonces = new Nonces();
   const seal = new SimSealer('host-0', SECRET, nonces).encryptChunk(1, 4_096, 7);
   nonces.sent(seal, 7);
@@ -24,7 +24,7 @@ test('a chunk may go out again as it was, and nothing else may under its nonce',
   assert.match(nonces.look()?.message ?? '', /another chunk/);
 });
 
-test('keys follow each other, each frame opens once, and nobody else opens one', () => {
+test('keys rotate, a replayed frame is rejected, and a different secret decrypts no frame', () => {
   const nonces = new Nonces();
   const sealer = new SimSealer('host-0', SECRET, nonces);
   const opener = new SimOpener(SECRET);

@@ -10,22 +10,22 @@ const run = (
   instance: string = `${host}-${epoch}`,
 ): RunInterval => ({ vm: 'vm1', instance, host, epoch, fromUs, toUs });
 
-test('one owner after the other is fine, also when they touch', () => {
+test('consecutive owners of a VM are no violation, even if one starts exactly when the other ends', () => {
   const moves = [run('a', 1, 0, 10), run('b', 2, 10, 20), run('a', 3, 25, null)];
   assert.deepEqual(checkOwnership(moves), { verdict: 'ok' });
   assert.equal(checkOwnership([...moves].reverse()).verdict, 'ok');
 });
 
-test('a pause that ends on the same host under the same epoch is fine', () => {
+test('pausing and resuming a VM on the same host in the same epoch is no violation', () => {
   assert.equal(checkOwnership([run('a', 1, 0, 10), run('a', 1, 12, null)]).verdict, 'ok');
 });
 
-test('two VMs may run at once', () => {
+test('two different VMs running at once are no violation', () => {
   const other = { ...run('b', 1, 0, null), vm: 'vm2' };
   assert.equal(checkOwnership([run('a', 1, 0, null), other]).verdict, 'ok');
 });
 
-test('two running instances are a violation, however far apart they began', () => {
+test('two running instances of one VM are a violation, however far apart they started', () => {
   const first = run('a', 1, 0, null);
   const second = run('b', 2, 1_000, 1_001);
   const result = checkOwnership([run('a', 1, 5, 6), second, first]);
@@ -35,7 +35,7 @@ test('two running instances are a violation, however far apart they began', () =
   assert.equal(checkOwnership(copies).verdict, 'violation');
 });
 
-test('an epoch that goes back, or that two hosts used, is a violation', () => {
+test('an epoch that decreases, or that two hosts used, is a violation', () => {
   assert.equal(checkOwnership([run('a', 2, 0, 1), run('b', 1, 2, 3)]).verdict, 'violation');
   assert.equal(checkOwnership([run('a', 1, 0, 1), run('b', 1, 2, 3)]).verdict, 'violation');
 });

@@ -42,7 +42,7 @@ function silentAt(command: string, work: (hasStruck: () => boolean) => void): vo
   planted(SimQemuProcess.prototype, 'execute', silencing, () => work(() => struck.size > 0));
 }
 
-test('a VM runs again after its QEMU was silent in the rounds or in the switchover', () => {
+test('a VM runs again after its QEMU was unresponsive during pre-copy or the switchover', () => {
   for (const command of ['migrate', 'stop']) {
     silentAt(command, (hasStruck) => {
       for (let seed = 1; !hasStruck(); seed += 1) {
@@ -69,7 +69,7 @@ test('a VM that a dead agent left paused does not stay paused through the next m
   });
 });
 
-test('an agent that takes a time-out for a refusal leaves a VM paused, and is caught', () => {
+test('the checkers catch an agent that treats a QMP time-out as a refusal and leaves a VM paused', () => {
   const refusal = failed(new DwcpError('ERR_DWCP_QMP', 'no answer'));
   const impatient = (step: RunState['step']): RunState['step'] =>
     function (this: RunState, input) {
@@ -80,7 +80,7 @@ test('an agent that takes a time-out for a refusal leaves a VM paused, and is ca
   planted(RunState.prototype, 'step', impatient, () => silentAt('stop', () => assertFound(hunt)));
 });
 
-test("samples that fill a silent QEMU's queue are caught", () => {
+test("the checkers catch sampling that fills an unresponsive QEMU's command queue", () => {
   const eager = (step: StreamSource['step']): StreamSource['step'] =>
     function (this: StreamSource, input) {
       const isDue = input.type === 'timer' && input.tag === 'sample';

@@ -10,7 +10,7 @@ const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ prefix, spawn }) => ({
     spawn(host, { ...parts, figures: () => ({ ...parts.figures(), roomBytes: 2 ** 50 }) }),
 }));
 
-test('a host that reports more room than memory is suspected, and not convicted', () => {
+test('a host that reports more free memory than total memory is suspected, but not convicted', () => {
   const names = ['a', 'b', 'c'];
   const group = new Group(names, names, [], {
     protocols: ({ name }) => (name === 'c' ? BOASTING : PROTOCOLS),

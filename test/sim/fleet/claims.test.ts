@@ -12,7 +12,7 @@ function settled(options: ConstructorParameters<typeof SteadyFleet>[2] = {}): St
   return fleet;
 }
 
-test('an idle host sends two messages a second, and no proof', () => {
+test('an idle host sends two messages per second, and no proofs', () => {
   const sent: MembershipMessage[] = [];
   const fleet = settled({ onSend: (message) => sent.push(message) });
   fleet.run(15);
@@ -25,7 +25,7 @@ test('an idle host sends two messages a second, and no proof', () => {
   );
 });
 
-test('a crashed host is dead to all, its record goes stale, and its next life mends both', () => {
+test('all hosts mark a crashed host as dead and its record as stale, and its restart reverses both', () => {
   const fleet = settled();
   const [host, reader] = [fleet.world.hostAt(3), fleet.world.hostAt(4)];
   const records = fleet.records.cores.get(reader.name) ?? assert.fail();
@@ -41,7 +41,7 @@ test('a crashed host is dead to all, its record goes stale, and its next life me
   assert.equal(isStale(), false);
 });
 
-test('neither loss, nor a way that is cut in one direction, nor a pause of 5 s kills a host', () => {
+test('packet loss, a one-way partition or a 5 s pause does not get a host declared dead', () => {
   const fleet = settled();
   fleet.lose(0.3);
   fleet.run(60);
@@ -55,7 +55,7 @@ test('neither loss, nor a way that is cut in one direction, nor a pause of 5 s k
   assert.deepEqual(fleet.watch.deaths, []);
 });
 
-test('one host of a hundred pauses for 5 s each minute: none dies, and no other is suspected', () => {
+test('when one host of 100 pauses for 5 s each minute, none is declared dead and no other is suspected', () => {
   const fleet = new SteadyFleet(100, 1, { recordHostsMax: 0 });
   const others = fleet.world.hosts.slice(5).map(({ name }) => name);
   fleet.run(20);
@@ -69,12 +69,12 @@ test('one host of a hundred pauses for 5 s each minute: none dies, and no other 
   assert.deepEqual(fleet.watch.deaths, []);
 });
 
-test('a hundred hosts that start in the same second agree on their list within 20 s', () => {
+test('100 hosts that start in the same second agree on the membership list within 20 s', () => {
   const fleet = new SteadyFleet(100, 1);
   assert.ok(fleet.secondsUntil(() => fleet.isSettled(), 60) <= 20);
 });
 
-test('two halves that buried each other find together again, and old messages change nothing', () => {
+test('two partitions that declared each other dead merge again, and stale messages have no effect', () => {
   const sent: MembershipMessage[] = [];
   const fleet = settled({ onSend: (message) => sent.push(message) });
   const half = Array.from({ length: HOSTS / 2 }, (_, index) => index);

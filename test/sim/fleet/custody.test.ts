@@ -8,8 +8,8 @@ import { type Completion, type Outcome, succeeded } from '../../../src/util/erro
 import { Group, refusal } from '../agent-group.ts';
 import { FIVE, Site, THREE, VM } from './site.ts';
 
-describe('a start', () => {
-  it('that cannot be recorded leaves no process, and frees the name', () => {
+describe('starting a VM', () => {
+  it("leaves no process and frees the VM's name if the start cannot be recorded", () => {
     let isFull = false;
     const site = new Site(THREE, { failsRecord: () => isFull });
     isFull = true;
@@ -20,7 +20,7 @@ describe('a start', () => {
     assert.equal(site.start('b'), 'done');
   });
 
-  it('works after all hosts were shut down in turn, for a VM that had migrated to the last', () => {
+  it('works after all hosts were shut down in turn, for a VM that had migrated to the last host', () => {
     const site = new Site();
     site.start('a');
     site.migrate('a', 'c');
@@ -51,7 +51,7 @@ describe('a start', () => {
     assert.equal(site.start('c'), 'done');
   });
 
-  it('right behind the end of the VM gets an entry of its own in the log', () => {
+  it('immediately after it exited commits a new epoch to the log', () => {
     const site = new Site();
     site.start('a');
     const { ownership } = site.node('a');
@@ -77,7 +77,7 @@ describe('a start', () => {
     assert.equal(site.start('b'), 'done');
   });
 
-  it("needs an operator's word where a restored directory lacks the record of the VM", () => {
+  it("needs an operator's confirmation if a restored data directory lacks the VM's record", () => {
     const site = new Site();
     const restore = site.backUp('a');
     site.start('a');
@@ -90,7 +90,7 @@ describe('a start', () => {
   });
 });
 
-describe('a release', () => {
+describe('releasing a VM', () => {
   function adoptOnA(site: Site): void {
     const guests = site.agents.guests(site.host('a'));
     const open = (opened: Completion<Guest>): void => {
@@ -112,7 +112,7 @@ describe('a release', () => {
     return answer;
   }
 
-  it('has freed the name when it answers', () => {
+  it("frees the VM's name before the command returns", () => {
     const site = new Site();
     adoptOnA(site);
     assert.equal(release(site), 'done');
@@ -126,7 +126,7 @@ describe('a release', () => {
     assert.equal(release(site), 'done');
   });
 
-  it('keeps the name while the record may be left, or a later agent would kill the VM', () => {
+  it("keeps the name reserved while the VM's record may remain, so that a later agent does not kill the VM", () => {
     let isBroken = false;
     const site = new Site(THREE, { failsRecord: () => isBroken });
     adoptOnA(site);
@@ -146,7 +146,7 @@ describe('a host that hung and returns', () => {
     return site;
   }
 
-  it('kills its copy of a VM that was claimed and has stopped since', () => {
+  it('kills its copy of a VM that another host claimed and has since stopped', () => {
     const site = takenFromA();
     site.claim('b');
     site.start('b');
@@ -156,7 +156,7 @@ describe('a host that hung and returns', () => {
     assert.equal(site.node('b').ownership.get(VM), null);
   });
 
-  it('keeps a VM that nobody took, whatever became of others', () => {
+  it('keeps a VM that no host claimed, regardless of what happened to its other VMs', () => {
     const site = takenFromA();
     for (const epoch of [1, 2, 3]) {
       site.adopts('b', 'other');
@@ -167,7 +167,7 @@ describe('a host that hung and returns', () => {
     assert.equal(site.copies(), 'a');
   });
 
-  it('kills its copy and ends when it was removed as fenced', () => {
+  it('kills its copy of a VM and exits if it was removed as fenced', () => {
     const site = takenFromA();
     site.agents.dismissed.add('a');
     assert.ok(site.change('b', { type: 'remove', host: 'a', hostIsFenced: true }).ok);
@@ -179,7 +179,7 @@ describe('a host that hung and returns', () => {
   });
 });
 
-describe('a claim', () => {
+describe('claiming a VM', () => {
   function restartedOnB(): Site {
     const site = new Site(FIVE);
     site.start('a');
@@ -191,7 +191,7 @@ describe('a claim', () => {
     return site;
   }
 
-  it('is refused while the owner answers, whichever host it names', () => {
+  it('is refused while the owner is reachable, whichever host the claim names', () => {
     const site = restartedOnB();
     const beganUs = site.world.nowUs;
     for (const from of [undefined, 'a', 'b']) {
@@ -201,7 +201,7 @@ describe('a claim', () => {
     assert.equal(site.copies(), 'b');
   });
 
-  it('right after the owner fell silent waits for the link to fail, and only one of two succeeds', () => {
+  it('just after the owner goes silent waits for the link to fail, and only one of two claims succeeds', () => {
     const site = new Site();
     site.start('a');
     site.waits(1);
@@ -216,7 +216,7 @@ describe('a claim', () => {
     assert.deepEqual(answers.sort(), ['ERR_DWCP_NOT_OWNER', 'done']);
   });
 
-  it('has to name the owner while the host of an earlier claim is absent too', () => {
+  it('must name the owner while the host of an earlier claim is also absent', () => {
     const site = restartedOnB();
     site.host('b').crash();
     site.settles();
@@ -225,7 +225,7 @@ describe('a claim', () => {
     assert.equal(refusal(site.claim('c', { from: 'b' })), 'done');
   });
 
-  it('without a name does not take the lingering link of a dead host for its return', () => {
+  it("without naming a host does not mistake a dead host's lingering link for its return", () => {
     for (const isBack of [false, true]) {
       const site = new Site(FIVE);
       site.start('a');
@@ -257,7 +257,7 @@ describe('a claim', () => {
     return site;
   }
 
-  it('never resumes a copy whose agent had reported that the VM runs elsewhere', () => {
+  it('never resumes a frozen copy whose agent had reported that the VM runs elsewhere', () => {
     const site = frozenOnA((at) => at.node('a').view.migrations.get('m1')?.phase === 'verifying');
     const claimed = site.claim('a');
     assert.equal(claimed.ok && claimed.value.resumed, false);
@@ -266,7 +266,7 @@ describe('a claim', () => {
     assert.equal(site.start('a'), 'done');
   });
 
-  it('never resumes a copy of which only the log knows that the VM ran elsewhere', () => {
+  it('never resumes a frozen copy if only the log shows that the VM ran elsewhere', () => {
     const site = frozenOnA((at) => at.node('b').ownership.get(VM)?.owner === 'b');
     const claimed = site.claim('a');
     assert.equal(claimed.ok && claimed.value.resumed, false);
@@ -274,7 +274,7 @@ describe('a claim', () => {
     assert.equal(site.copies(), '');
   });
 
-  it('elsewhere fails the migration of a VM that never ran at its destination', () => {
+  it('on a third host fails the migration of a VM that never ran at its destination', () => {
     const site = new Site(FIVE);
     site.start('a');
     site.migrate('a', 'b');
@@ -286,7 +286,7 @@ describe('a claim', () => {
     assert.equal(site.node('a').view.migrations.get('m1')?.phase, 'failed');
   });
 
-  it('resumes or discards, as the operator chooses, a copy of which nobody knows', () => {
+  it('resumes or discards a frozen copy of unknown status, as the operator chooses', () => {
     for (const discardCopy of [false, true]) {
       const site = new Site(FIVE);
       site.start('a');
@@ -339,7 +339,7 @@ describe('voters that are removed', () => {
     return answers;
   }
 
-  it('vote until the cluster can do without them, and report success', () => {
+  it('keep voting until the cluster no longer needs them, and report success', () => {
     for (const stays of THREE) {
       const site = new Site();
       const others = THREE.filter((name) => name !== stays);
@@ -348,7 +348,7 @@ describe('voters that are removed', () => {
     }
   });
 
-  it('keep their links until then, also when they had joined by an address', () => {
+  it('keep their links until the cluster no longer needs them, even if they joined by address', () => {
     const group = new Group(['a', 'x'], ['a'], ['x']);
     group.until(() => group.runs('a') && group.runs('x'), 'both run');
     assert.ok(group.join('x', 'a').ok);
@@ -359,7 +359,7 @@ describe('voters that are removed', () => {
     assert.deepEqual(group.node('a').peers.list(), []);
   });
 
-  it('are not taken for fenced under PBFT while they answer', () => {
+  it('are not treated as fenced under PBFT while they are reachable', () => {
     const site = new Site(FIVE, { group: () => ({ consensus: 'pbft' }) });
     assert.equal(site.start('e'), 'done');
     site.waits(1);
@@ -369,7 +369,7 @@ describe('voters that are removed', () => {
 });
 
 describe('a command for a VM whose agent restarted just after the switchover', () => {
-  it('is told that the VM is still arriving, and works once the agent has heard from the log', () => {
+  it('reports that the VM is still arriving, and succeeds once the agent has caught up with the log', () => {
     const site = new Site();
     site.start('a');
     site.migrate('a', 'b');

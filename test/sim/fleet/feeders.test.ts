@@ -28,12 +28,12 @@ function mostLinks(dead: readonly string[]): number {
   return Math.max(...[...links.values()].map(({ size }) => size));
 }
 
-test('no idle host of 1,000 with three voters has more than 46 links, nor more than 78 beside a dead host', () => {
+test('with 1,000 hosts and three voters, an idle host has at most 46 links, or 78 when a host is dead', () => {
   assert.ok(mostLinks([]) <= 46);
   for (const dead of ['h0', 'h3']) assert.ok(mostLinks([dead]) <= 78);
 });
 
-test('every feeder has joined before the host that it feeds', () => {
+test('every host receives the log from a host that joined before it', () => {
   for (const { self, feeders } of tree) {
     assert.equal(feeders.filter((feeder) => peers.indexOf(feeder) < peers.indexOf(self)).length, 3);
   }

@@ -12,7 +12,7 @@ function led(...parts: ConstructorParameters<typeof Group>): Group {
   return group;
 }
 
-test('a host that dies after its call leaves nothing behind, not even on disk', () => {
+test('a joining host that dies after its join request leaves no state behind, even on disk', () => {
   const group = led(['a', 'x'], ['a'], ['x'], { streams: 1 });
   const peers = () => group.node('a').peers.list();
   group.node('x').peers.call({ host: 'a', port: 7000 }, () => {});
@@ -26,7 +26,7 @@ test('a host that dies after its call leaves nothing behind, not even on disk', 
   assert.deepEqual([peers(), group.votes('a')], [[], 'a yes']);
 });
 
-test('a host that stops before it holds the log gets no vote, and the group goes on', () => {
+test('a joining host that stops before it has the log does not become a voter, and the cluster keeps working', () => {
   const group = led(['a', 'x'], ['a'], [], { streams: 1 });
   group.adopts('x', 'vm1');
   group.host('x').pause();
@@ -35,7 +35,7 @@ test('a host that stops before it holds the log gets no vote, and the group goes
   assert.equal(group.votes('a'), 'a yes, x no');
 });
 
-test('a leader removes itself, and another host leads', () => {
+test('a leader can remove itself, and another host becomes leader', () => {
   const names = ['a', 'b', 'c'];
   const group = led(names, names, [], { streams: 1 });
   const host = group.node('a').ownership.group().leader ?? assert.fail();
@@ -52,7 +52,7 @@ test('a leader removes itself, and another host leads', () => {
   assert.deepEqual(group.node(other).ownership.group().voters, [other, third]);
 });
 
-test('a host without a vote that hears no voter keeps its VM, and gets no other', () => {
+test('a non-voter that cannot reach any voter keeps its VM, and receives no new VM', () => {
   const group = led(['a', 'x'], ['a'], [], { streams: 1 });
   group.adopts('x', 'vm1');
   group.host('a').crash();
@@ -68,7 +68,7 @@ test('a host without a vote that hears no voter keeps its VM, and gets no other'
   );
 });
 
-test('a host that is told another address of a peer replaces the link', () => {
+test('a host that learns a new address for a peer replaces the link', () => {
   const group = led(['a', 'x'], ['a'], ['x'], { streams: 1 });
   assert.equal(refusal(group.join('x', 'a')), 'done');
   for (const port of [9, 7000]) group.node('a').peers.met('x', { host: 'x', port });

@@ -55,7 +55,7 @@ function answerTo<T>(ask: (done: Completion<T>) => void): T {
   return answer.value;
 }
 
-test('hosts keep links to their neighbours, their feeder and those that they feed, and still hold the records of all', () => {
+test("hosts link only to neighbours and to their log sources and followers, yet have every host's record", () => {
   group.until(() => VOTERS.every(hasLeader), 'a leader');
   // The last host joins through a non-voter.
   for (const name of OTHERS)
@@ -66,7 +66,7 @@ test('hosts keep links to their neighbours, their feeder and those that they fee
   }
 });
 
-test('moves and plans open the links that they need, which close again afterwards', () => {
+test('migrations and plans open links on demand, and the links close afterwards', () => {
   for (const [index, from] of ['a', 'r'].entries()) {
     const [vm, to] = [`vm${index}`, unlinked(from)[0] ?? assert.fail()];
     group.agents.launch(group.host(from), { kind: 'memory', vm, pageCount: 16, epoch: 1 });
@@ -98,7 +98,7 @@ test('moves and plans open the links that they need, which close again afterward
   group.until(() => OTHERS.every(isFrugal), 'the links are closed again', 40);
 });
 
-test('a host whose feeder has no vote and dies goes on through another', () => {
+test('a host that receives the log from a non-voter switches to another source when that non-voter dies', () => {
   const feeder = feederOf('q') ?? assert.fail();
   assert.ok(OTHERS.includes(feeder));
   group.host(feeder).crash();
@@ -107,7 +107,7 @@ test('a host whose feeder has no vote and dies goes on through another', () => {
   group.until(() => NAMES.every(hasLeader), 'all follow again', 10);
 });
 
-test('a dead voter is replaced from afar within 5 s, and its followers turn to other voters', () => {
+test('a dead voter is replaced by a distant host within 5 s, and its followers switch to other voters', () => {
   group.host('j').crash();
   group.adopts('b', 'vm2');
   const by = unlinked('b').at(-1) ?? assert.fail();
@@ -122,7 +122,7 @@ test('a dead voter is replaced from afar within 5 s, and its followers turn to o
   );
 });
 
-test('a restarted host finds the log again, and a removed host hears of its removal', () => {
+test('a restarted host reconnects to the log, and a removed host learns of its removal', () => {
   const idle = group
     .node('b')
     .members()

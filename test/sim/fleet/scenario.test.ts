@@ -53,8 +53,8 @@ function run(seed: number, Core: typeof Membership): ReturnType<typeof simulate>
   return simulate(fleetScenario({ make: (options) => new Core(options) }), { seed, hosts: HOSTS });
 }
 
-describe('the scenario of a fleet', () => {
-  it('holds, and comes out the same twice', () => {
+describe('the fleet scenario', () => {
+  it('passes, and gives the same result twice', () => {
     for (const seed of [1, 2, 3]) {
       const first = run(seed, Membership);
       assert.equal(first.violation, null);
@@ -62,15 +62,15 @@ describe('the scenario of a fleet', () => {
     }
   });
 
-  it('holds where a host is removed while it suspects another', () => {
+  it('passes when a host is removed while it suspects another host', () => {
     assert.equal(simulate(fleetScenario(), { seed: 25, hosts: 3 }).violation, null);
   });
 
-  it('holds where that host comes back with its old suspicion', () => {
+  it('passes when a removed host returns with its old suspicion', () => {
     assert.equal(simulate(fleetScenario(), { seed: 40, hosts: 3 }).violation, null);
   });
 
-  it('finds replicas that take a gap in their context for seen', () => {
+  it('catches replicas that treat a gap in their causal context as already seen', () => {
     planted(
       CausalContext.prototype,
       'has',
@@ -82,7 +82,7 @@ describe('the scenario of a fleet', () => {
     );
   });
 
-  it('finds a host that does not object when it is taken for dead', () => {
+  it('catches a host that does not refute a report of its own death', () => {
     const Core = forgetful(({ member }, self) => member !== self);
     const scenario = fleetScenario({ make: (options) => new Core(options) });
     // Long enough for the host to be suspected, but not to be declared dead.
@@ -95,13 +95,13 @@ describe('the scenario of a fleet', () => {
     });
   });
 
-  it('finds hosts that do not hear of a death', () => {
+  it('catches hosts that never learn that a host has died', () => {
     const Core = forgetful(({ health }) => health !== 'dead');
     assertFound({ checker: 'known-deaths', seeds: 30, run: (seed) => run(seed, Core) });
   });
 
   for (const what of ['incarnation', 'record']) {
-    it(`finds hosts that take any signature of a forged ${what}`, () => {
+    it(`catches hosts that accept any signature on a forged ${what}`, () => {
       const scenario = fleetScenario({
         notaryOf: (self) => ({
           ...simNotary(self),
@@ -119,7 +119,7 @@ describe('the scenario of a fleet', () => {
     });
   }
 
-  it('finds hosts that talk too much', () => {
+  it('catches hosts that send too many messages', () => {
     assertFound({ checker: 'traffic', seeds: 3, run: (seed) => run(seed, Talkative) });
   });
 });

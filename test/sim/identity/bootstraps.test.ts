@@ -24,7 +24,7 @@ function refuses({ group }: WatchedCluster, host: string, peer: string): boolean
 }
 
 describe('a new cluster', () => {
-  it('has its identity before its first VM', () => {
+  it('gets its cluster identity before its first VM', () => {
     const cluster = new WatchedCluster(THREE);
     cluster.group.until(() => cluster.group.runs('a'), 'a runs');
     const upgraded: boolean[] = [];
@@ -33,7 +33,7 @@ describe('a new cluster', () => {
     assert.deepEqual(upgraded, [true]);
   });
 
-  it('takes VMs while an initial voter has never started, and says that it waits for it', () => {
+  it('accepts VMs while an initial voter has never started, and reports that it is waiting for that voter', () => {
     const cluster = new WatchedCluster(THREE);
     const heal = cluster.isolate('c');
     cluster.pass(3);
@@ -46,7 +46,7 @@ describe('a new cluster', () => {
 
 describe('a second bootstrap', () => {
   for (const engine of ['raft', 'pbft'] as const) {
-    it(`neither mixes with a cluster that is now under ${engine}, nor starts its VM`, () => {
+    it(`neither merges with an existing cluster that now uses ${engine}, nor starts that cluster's VM`, () => {
       const cluster = running(FOUR);
       assert.equal(refusal(cluster.group.change('a', { type: 'consensus', engine })), 'done');
       cluster.pass(1);
@@ -64,7 +64,7 @@ describe('a second bootstrap', () => {
     });
   }
 
-  it('under pbft starts no VM, although it needs the host of the first cluster for its keys', () => {
+  it('under PBFT starts no VM, although it needs a host of the first cluster for its keys', () => {
     const cluster = running(FOUR, 'pbft');
     const before = cluster.group.node('a').stateDigest();
     for (const host of FOUR.slice(1)) cluster.restartOn(host, {});
@@ -74,7 +74,7 @@ describe('a second bootstrap', () => {
     assert.deepEqual(cluster.group.node('a').stateDigest(), before);
   });
 
-  it('gets another identity, starts no VM beside the first cluster, and takes its emptied host in', () => {
+  it('gets a different identity, starts no VM while a host of the first cluster runs, and admits that host once wiped', () => {
     const cluster = running(THREE);
     const first = cluster.identityOf(THREE);
     cluster.group.host('a').crash();
@@ -92,7 +92,7 @@ describe('a second bootstrap', () => {
     assert.equal(cluster.register('b', 'vm1'), 'done');
   });
 
-  it('does not begin while a host of the first cluster is in sight', () => {
+  it('does not begin while a host of the first cluster is reachable', () => {
     const cluster = running(THREE);
     cluster.group.host('c').crash();
     for (const host of ['b', 'c']) {
@@ -102,8 +102,8 @@ describe('a second bootstrap', () => {
   });
 });
 
-describe('a voter whose data directory forgot', () => {
-  it('lends no vote to a host that lacks a committed entry, however often it was started', () => {
+describe('a voter whose data directory lost its state', () => {
+  it('does not vote for a host that lacks a committed entry, however often it restarts', () => {
     const cluster = running(THREE);
     const backup = cluster.backUp('c');
     cluster.group.agents.restart(cluster.group.host('c'));
@@ -124,7 +124,7 @@ describe('a voter whose data directory forgot', () => {
     cluster.group.until(() => cluster.log('b').machine.get('vm2') !== null, 'b learns of vm2');
   });
 
-  it('is removed, joins under its old name, survives a restart and votes again', () => {
+  it('can be removed, rejoin under its old name, restart and vote again', () => {
     const cluster = running(THREE);
     cluster.restartOn('c', {});
     cluster.group.until(() => cluster.group.agents.halted.has('c'), 'c halts');
@@ -142,7 +142,7 @@ describe('a voter whose data directory forgot', () => {
     assert.equal(cluster.group.agents.halted.has('c'), false);
   });
 
-  it('does not take the seat that it was given after it joined', () => {
+  it('halts instead of resuming the replica identity that it got after joining', () => {
     const cluster = running(FOUR, 'raft', THREE);
     assert.equal(refusal(cluster.group.change('a', { type: 'add', host: 'd' })), 'done');
     cluster.restartOn('d', {});
@@ -154,7 +154,7 @@ describe('a voter whose data directory forgot', () => {
   });
 });
 
-it('a PBFT host that leaves gets its answer, although the others carried the motion without it', () => {
+it('a PBFT host that leaves gets a response, although the other hosts passed the proposal without it', () => {
   const cluster = running([...FOUR, 'e'], 'pbft');
   const { group } = cluster;
   const change = { type: 'remove', host: 'e' } as const;

@@ -14,7 +14,7 @@ function diverged(engine: 'raft' | 'pbft'): WatchedCluster {
 }
 
 for (const engine of ['raft', 'pbft'] as const) {
-  it(`under ${engine} a host whose state differs is shown by all, and alone stops deciding`, () => {
+  it(`under ${engine}, all hosts report a host whose state has diverged, and only that host stops deciding`, () => {
     const cluster = diverged(engine);
     assert.equal(cluster.register('d', 'vm1'), 'done');
     cluster.group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');
@@ -44,7 +44,7 @@ for (const engine of ['raft', 'pbft'] as const) {
   });
 }
 
-it('a log that never rests is compared too', () => {
+it('states are compared even when the log is never quiescent', () => {
   const cluster = diverged('raft');
   const { ownership } = cluster.group.node('a');
   const busy = (): void => ownership.propose({ type: 'barrier', host: 'a' }, null, busy);
@@ -53,7 +53,7 @@ it('a log that never rests is compared too', () => {
   assert.equal(cluster.log('d').outvotedAt?.index, DIGEST_EVERY_ENTRIES);
 });
 
-it('a large state reaches a restarted non-voter, and is compared too', () => {
+it('a large state is transferred to a restarted non-voter, and is also checked for divergence', () => {
   const cluster = new WatchedCluster(HOSTS, 'raft', ['a', 'b', 'c']);
   const { group } = cluster;
   cluster.identityOf(HOSTS);

@@ -41,7 +41,7 @@ function findings(story: Story): readonly unknown[] {
   });
 }
 
-it('a failover passes over the unfit host, and is caught without the check', (t) => {
+it('a failover skips a host that cannot run the VM, and the checkers catch one that omits this check', (t) => {
   const story: Story = function* (op, owner) {
     op.site.machine(owner).powerOff(100 * SECOND_US, false);
     yield* op.sleep(1);
@@ -52,14 +52,14 @@ it('a failover passes over the unfit host, and is caught without the check', (t)
   assert.match(String(findings(story)), /lacks its bridge/);
 });
 
-it('an evacuation whose destination refuses a VM finds another', () => {
+it('an evacuation picks another destination when the first refuses a VM', () => {
   const story: Story = function* (op, owner) {
     yield* runPlan(op, owner, { type: 'evacuate', subject: owner.name });
   };
   assert.deepEqual(findings(story), [FIT, FIT]);
 });
 
-it('a cutover is refused while the destination is unfit, and the copy is kept', () => {
+it('a cutover is refused while the destination cannot run the VM, and the copied data is kept', () => {
   const story: Story = function* (op, owner, to) {
     const ids = { migrationId: 'abcdef012345', transferId: 0xabcdef012345 };
     const guests = op.site.agents.guests(to);
@@ -81,7 +81,7 @@ it('a cutover is refused while the destination is unfit, and the copy is kept', 
   assert.deepEqual(findings(story), [FIT, FIT]);
 });
 
-it('a definition that cannot be read fails its own operation, and the agent serves the next', () => {
+it('an unreadable VM definition fails only its own operation, and the agent serves the next one', () => {
   const story: Story = function* (op, owner, unfit) {
     yield* op.run(owner, { type: 'stop', vm: 'cache', force: true });
     const domain = op.site.libvirt?.on(owner).daemon.domain('cache') ?? assert.fail();

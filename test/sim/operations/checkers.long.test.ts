@@ -54,15 +54,15 @@ function report({ site }: Scene, problem: string | null): void {
   if (problem !== null) site.world.violate('final', problem);
 }
 
-describe('the checkers of scenario operations', () => {
-  it('find nothing at a site without a fault', () => {
+describe('the checkers of the operations scenario', () => {
+  it('report nothing in a cluster without faults', () => {
     assert.equal(
       finding(() => {}),
       'none',
     );
   });
 
-  it('find a healthy VM that is killed, and tell that from a fault', () => {
+  it('catch the killing of a healthy VM, and distinguish it from an injected fault', () => {
     assert.match(
       finding(({ db }) => db.process.kill()),
       /^healthy-vms: .* ended db/,
@@ -73,7 +73,7 @@ describe('the checkers of scenario operations', () => {
     );
   });
 
-  it('find a process that no agent lists', () => {
+  it('catch a VM process that no agent lists', () => {
     const found = finding(function* (scene) {
       scene.site.agents
         .guests(scene.other)
@@ -84,7 +84,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /a process of web lives on .* does not list it/);
   });
 
-  it('find an entry that outlives its process', () => {
+  it('catch a VM entry that remains after its process has exited', () => {
     const found = finding(function* (scene) {
       scene.site.machine(scene.owner).powerOff(60_000_000, false);
       yield* scene.op.sleep(0.1);
@@ -93,7 +93,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /the log has an entry for \w+, which has ended/);
   });
 
-  it('find a VM that cannot start again', () => {
+  it('catch a VM that cannot be started again', () => {
     const found = finding(({ site, db, owner }) => {
       site.copies.kill(db);
       storageOf(owner).remove('/shared/db.raw');
@@ -101,7 +101,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^way-out: db does not start/);
   });
 
-  it('find a boot from a disk that lacks a write', () => {
+  it('catch a boot from a disk that is missing a write', () => {
     const found = finding(({ site, db, owner }) => {
       site.copies.kill(db);
       storageOf(owner).find('/shared/db.raw')?.bytes.fill(0);
@@ -109,7 +109,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^last-write: db runs at .* on a disk that lost a write/);
   });
 
-  it('find a paused VM that runs', () => {
+  it('catch a VM that runs although it should be paused', () => {
     const found = finding(({ site, db }) => {
       db.process.setRunning(false);
       site.agents.log.vm('db').isPausedByOperator = true;
@@ -118,7 +118,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^last-write: db was paused/);
   });
 
-  it('find a cluster that commits nothing, although no voter lost its directory', () => {
+  it('catch a cluster that commits nothing, although no voter lost its data directory', () => {
     const found = finding(({ site, owner, other }) => {
       for (const machine of [owner, other].map((host) => site.machine(host))) {
         machine.stopAgent(0);
@@ -128,7 +128,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^quorum-commits: nothing is committed/);
   });
 
-  it('find two states at one index', () => {
+  it('catch two different states at one log index', () => {
     const found = finding(({ site, op, other }) => {
       site.agents.node(other)?.log.machine.apply({ type: 'register', vm: 'x', host: other.name });
       return commits(op, other);
@@ -136,7 +136,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^same-state: /);
   });
 
-  it('find a claim by fencing without the fencing command, and the command against a live host', () => {
+  it('catch a claim by fencing without the fencing command, and the fencing of a live host', () => {
     const unfenced = finding(({ site, other }) => {
       const ownership = site.agents.node(other)?.ownership ?? assert.fail();
       const epoch = ownership.get('db')?.epoch ?? 0;
@@ -156,7 +156,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(hasty, /^fenced-first: .* which it has just heard/);
   });
 
-  it('find a claim by fencing that is applied, although its host never saw it proposed', () => {
+  it('catch a claim by fencing that is applied although its host never saw it proposed', () => {
     const found = finding(({ site, owner, other }) => {
       const by = { type: 'claimed', operator: 'fencing', from: owner.name } as const;
       const now = { vm: 'db', owner: other.name, epoch: 9, by, migration: null };
@@ -165,7 +165,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^fenced-first: .* without having fenced/);
   });
 
-  it('find a change of voters that would leave no quorum', () => {
+  it('catch a change of voters that would leave no quorum', () => {
     const found = finding(function* ({ site, op }) {
       const [at, away, leaving] = site.world.hosts as [SimHost, SimHost, SimHost];
       site.machine(away).stopAgent(2_000_000);
@@ -176,7 +176,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^host\/keeps-quorum: .* no quorum/);
   });
 
-  it('find a boot without a new epoch, and a claim that no operator asked for', () => {
+  it('catch a boot without a new epoch, and a claim that no operator requested', () => {
     for (const at of ['owner', 'other'] as const) {
       const found = finding((scene) => void scene.site.beginBoot(scene[at], 'db', memorySpec(0)));
       assert.match(found, /^host\/owner-first: /);
@@ -190,7 +190,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(claimOn('owner'), /^host\/no-old-copy: /);
   });
 
-  it('find a host that gives up a running VM', () => {
+  it('catch a host that gives up ownership of a running VM', () => {
     const found = finding(({ site, owner, db }) => {
       const run = { vm: 'db', host: owner.name, epoch: db.process.epoch };
       site.agents.node(owner)?.ownership.propose({ type: 'unregister', ...run }, null, () => {});
@@ -198,7 +198,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^host\/gone-first: /);
   });
 
-  it('find a fencing command that goes on after its host is back', () => {
+  it('catch a fencing command that continues after its target host has returned', () => {
     const found = finding(function* ({ site, op, owner, other }) {
       site.machine(owner).stopAgent(4_000_000);
       yield* op.sleep(3.3);
@@ -207,7 +207,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^fencing-ends: /);
   });
 
-  it('find a commit whose source QEMU is not frozen', () => {
+  it('catch a migration commit while the source QEMU is not frozen', () => {
     const found = finding(({ site, owner, other }) => {
       const by = { type: 'migrated', migrationId: 'm1', from: owner.name } as const;
       const now = { vm: 'db', owner: other.name, epoch: 9, by, migration: null };
@@ -216,7 +216,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^frozen-first: /);
   });
 
-  it('find a stop that reports success while the VM runs', () => {
+  it('catch a stop that reports success while the VM still runs', () => {
     const found = finding(({ site, owner }) => {
       const command = { type: 'stop', vm: 'db', force: true } as const;
       const call = { host: owner, command, beganUs: site.world.nowUs };
@@ -225,7 +225,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^answers: stop .* db still runs/);
   });
 
-  it('find a command without an answer', () => {
+  it('catch a command that never gets a response', () => {
     const found = finding((scene) => {
       scene.owner.pause();
       scene.op.begin(scene.owner, { type: 'start', vm: 'db' }, () => {});
@@ -234,7 +234,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /does not answer/);
   });
 
-  it('find an evacuation that leaves a VM behind in silence', () => {
+  it('catch an evacuation that leaves a VM behind without reporting it', () => {
     const found = finding(function* ({ site, op, owner }) {
       const goal = { type: 'evacuate', subject: owner.name } as const;
       const proposed = yield* op.run(owner, { type: 'proposePlan', goal });
@@ -244,7 +244,7 @@ describe('the checkers of scenario operations', () => {
     assert.match(found, /^plans: .* which it leaves behind/);
   });
 
-  it('find an agent that gives up without a cause', () => {
+  it('catch an agent that exits without a cause', () => {
     const error = new DwcpError('ERR_DWCP_CONFIG', 'no');
     const found = finding(({ site, owner }) => {
       site.journal.note('agentExited', owner, { error, hadStarted: true });

@@ -116,8 +116,8 @@ function proves<T extends object, K extends keyof T>(
   planted(owner, method, make, () => assert.match(finding(story), expected));
 }
 
-describe('a domain in the scenario operations', () => {
-  it('is not started a second time by virsh, thanks to the hook', () => {
+describe('a libvirt domain in the operations scenario', () => {
+  it('cannot be started a second time by virsh, because the libvirt hook refuses', () => {
     const story: Story = function* ({ site, op, vm, other }) {
       virshStart(site, vm, other);
       yield* op.sleep(1);
@@ -139,7 +139,7 @@ describe('a domain in the scenario operations', () => {
     proves(story, /^frozen-first: /, [Domain.prototype, 'freeze', () => skip]);
   });
 
-  it('does not hang libvirtd when its agent dies, thanks to the keeper', () => {
+  it('does not hang libvirtd when its agent dies, because of the keeper process', () => {
     const story = migration('finish', ({ site, owner }) => site.machine(owner).stopAgent(500_000));
     const holdsNothing = (start: Keepers['start']): Keepers['start'] =>
       function (this: Keepers, client, label) {
@@ -163,7 +163,7 @@ describe('a domain in the scenario operations', () => {
     proves(story, /a keeper lives/, [DomainOrphans.prototype, 'review', () => () => {}]);
   });
 
-  it('leaves no keeper behind when its next arrival replaces a damaged record', () => {
+  it('leaves no keeper process behind when its next incoming migration replaces a corrupt record', () => {
     const story: Story = function* (scene) {
       const { site, op, vm, owner, other } = scene;
       const { keepers, daemon } = site.libvirt?.on(other) ?? assert.fail();
@@ -266,7 +266,7 @@ describe('a domain in the scenario operations', () => {
     assert.equal(finding(story), PASSED);
   });
 
-  it('is undefined as the source of a migration, also by the next agent, but not by a stop', () => {
+  it('is undefined at the source after a migration, even by a restarted agent, but not after a stop', () => {
     const definedAt = ({ site, vm }: Scene, host: SimHost): boolean =>
       Boolean(site.libvirt?.on(host).daemon.domain(vm.name)?.definition);
     const story: Story = function* (scene) {
@@ -283,7 +283,7 @@ describe('a domain in the scenario operations', () => {
     proves(story, /still defined/, [Domain.prototype, 'isFrozen', () => () => false]);
   });
 
-  it('stays on its source if it starts a nested guest, and then migrates by the stream', () => {
+  it("stays on its source if it starts a nested guest, and then migrates by QEMU's migration stream", () => {
     const story: Story = function* ({ op, vm, owner, other }) {
       for (const expected of [owner, other]) {
         yield* op.run(owner, { type: 'migrate', vm: vm.name, options: { to: other.name } });
@@ -295,7 +295,7 @@ describe('a domain in the scenario operations', () => {
     withNestedGuests('hidden', () => assert.match(finding(story), /^last-write: /));
   });
 
-  it('passes seeds with every fault of libvirt, on both data paths', () => {
+  it('causes no violation with all libvirt faults enabled, on both data paths', () => {
     const common = ['domains', 'migrations', 'sabotage', 'fencing', 'sharedDisk'] as const;
     for (const [seed, feature, path] of [
       [1, 'localDisk', 'its stream'],

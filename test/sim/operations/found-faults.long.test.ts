@@ -14,8 +14,8 @@ import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { changeGroup } from '../../../sim/operations/tasks/cluster.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 
-describe('an agent whose QEMU is silent', () => {
-  it('does not fill its queue with looks at the VM', () => {
+describe('an agent whose QEMU is unresponsive', () => {
+  it("does not fill QEMU's command queue with status polls", () => {
     const onRun = ({ site: { world, copies } }: OperationsRun): void => {
       world.schedule(4_500_000, 'fault', 'test', null, () => {
         const qemu = copies.of('cache')[0]?.process;
@@ -45,7 +45,7 @@ describe('a VM with a local disk', () => {
   });
 });
 
-describe('a host that was declared off and removed', () => {
+describe('a host that was declared powered off and removed', () => {
   it('kills a VM that its restarted agent cannot take over', () => {
     let isKilled = false;
     function* story(op: Operator): Script {

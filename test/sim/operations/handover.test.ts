@@ -48,7 +48,7 @@ it('both drivers hand over a cached volume and a Ceph image', () => {
     for (const kind of ['cached', 'ceph'] as const) assert.equal(migrate(kind, features), 'moved');
 });
 
-it('a source that does not flush its cache is caught', () => {
+it('the checkers catch a source that does not flush its disk cache', () => {
   planted(QemuHandover.prototype, 'flush', skipped, () =>
     assert.match(migrate('cached'), /^last-write: .* still in the cache of/),
   );
@@ -62,12 +62,12 @@ it('a failed flush leaves the VM running at its source', () => {
   );
 });
 
-it("a source that is frozen with Ceph's lock is caught", () => {
+it('the checkers catch a source that is frozen while it holds the Ceph lock', () => {
   const found = () => assert.match(migrate('ceph'), /^handover: db is frozen/);
   planted(QemuHandover.prototype, 'release', () => () => {}, found);
 });
 
-it('a lock that the destination does not acquire outlives the source', () => {
+it('a Ceph lock that the destination does not acquire remains after the source exits', () => {
   planted(QemuHandover.prototype, 'acquire', skipped, () =>
     assert.equal(migrate('ceph'), 'lock left behind'),
   );

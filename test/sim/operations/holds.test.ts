@@ -49,7 +49,7 @@ function holdOn(op: Operator, host: SimHost) {
   return op.migrations(host).find(({ migrationId }) => migrationId === ids.migrationId)?.hold;
 }
 
-it('a held VM fails over to its destination, which boots it and does not run the copy', () => {
+it('a VM in a held migration fails over to the destination, which boots it instead of running the partial copy', () => {
   const violation = whileHeld(30, function* (op, from, to) {
     const [copy] = op.site.copies.of('mail').filter(({ process }) => process.host === to.name);
     assert.ok(copy !== undefined && holdOn(op, to)?.isHolding);
@@ -61,7 +61,7 @@ it('a held VM fails over to its destination, which boots it and does not run the
   assert.equal(violation, null);
 });
 
-it('a held migration outlasts a long absence of its destination, and refuses a cutover meanwhile', () => {
+it('a held migration survives a long outage of its destination, and refuses a cutover during the outage', () => {
   const violation = whileHeld(25, function* (op, from, to) {
     op.site.machine(to).stopAgent(12 * SECOND_US);
     yield* op.sleep(10);
@@ -76,7 +76,7 @@ it('a held migration outlasts a long absence of its destination, and refuses a c
   assert.equal(violation, null);
 });
 
-it('a source that does not wait for the cutover is caught', (t) => {
+it('the checkers catch a source that does not wait for the cutover', (t) => {
   t.mock.getter(HoldState.prototype, 'isHeld', () => false);
   assert.equal(whileHeld(1, (op) => op.sleep(1))?.checker, 'held-copies');
 });

@@ -8,7 +8,7 @@ import { perform, type Script } from '../../../sim/operations/operator/script.ts
 import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 
-it('an idle VM is rarely polled, and a pause or resume on its monitor still shows at once', () => {
+it('an idle VM is rarely polled, yet a pause or resume through its monitor is reported immediately', () => {
   const asked: string[] = [];
   const shown: unknown[] = [];
   function* story(op: Operator): Script {

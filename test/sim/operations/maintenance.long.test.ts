@@ -27,7 +27,7 @@ it('hosts are drained, rebooted and restored under faults', () => {
   assert.ok(reached.has('autostart followed a reboot'));
 });
 
-it('a start on a drained host is found', () => {
+it('the checkers catch a VM that starts on a drained host', () => {
   const onRun = ({ site }: OperationsRun): void => {
     const op = new Operator(site, 'test');
     const host = site.world.hostAt(1);
@@ -44,7 +44,7 @@ it('a start on a drained host is found', () => {
   assert.equal(violationOf(1, onRun), 'drains');
 });
 
-it('an agent that ignores autostart is found', () => {
+it('the checkers catch an agent that ignores autostart', () => {
   const onRun = ({ site }: OperationsRun): void =>
     site.journal.on('agentStarted', (_, { node }) => {
       Object.assign(node.vms.known, { hasAutostart: () => false });

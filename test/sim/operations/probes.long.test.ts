@@ -4,7 +4,7 @@ import { runCampaign } from '../../../sim/campaign/campaign.ts';
 import { loadScenario } from '../../../sim/campaign/registry.ts';
 
 for (const scenario of ['operations', 'migration']) {
-  it(`a campaign of ${scenario} fails when it misses a probe, unless it is too short to expect one`, async () => {
+  it(`a campaign of ${scenario} fails if a coverage probe is never hit, unless it is too short to expect a hit`, async () => {
     // The runs end before any agent has started, so they reach no probe and take no time.
     const simulate = { timing: { setUpUs: 0, chaosUs: 1, progressUs: 0 } };
     const options = { scenario, workers: 1, checkDeterminism: false, commit: '', simulate };

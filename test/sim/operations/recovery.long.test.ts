@@ -10,7 +10,7 @@ function run(seed: number, onRun: (run: OperationsRun) => void = () => {}): Simu
   return simulate(operationsScenario({ features, onRun }), { seed, hosts: 3 + (seed % 3) });
 }
 
-it('recovers a cluster during faults and more than once, takes its hosts back and restores a VM', () => {
+it('a cluster is recovered repeatedly under faults, its hosts rejoin and a VM is restored', () => {
   const results = [1, 2, 3, 4].map((seed) => run(seed));
   for (const { seed, violation } of results) assert.equal(violation, null, `seed ${seed}`);
   for (const probe of ['a cluster was recovered twice', 'a host rejoined during faults'])
@@ -20,11 +20,11 @@ it('recovers a cluster during faults and more than once, takes its hosts back an
     );
 });
 
-it('takes a reinstalled host back into a cluster that changed from PBFT to Raft', () => {
+it('a reinstalled host rejoins a cluster that changed from PBFT to Raft', () => {
   assert.equal(simulate(operationsScenario(), { seed: 24 }).violation, null);
 });
 
-it('catches an absent host that keeps its copy of a claimed VM', () => {
+it('the checkers catch an absent host that keeps its copy of a claimed VM', () => {
   const plant = ({ site }: OperationsRun): void =>
     site.journal.on('agentStarted', (_, { node }) => {
       node.log.keepOnly = () => {};

@@ -29,7 +29,7 @@ for (const [truth, lie, finding] of [
   ['crashed', 'shutDown', /stays off after a crash/],
   ['stopped', 'crashed', /boots on .* after its stop/],
 ] as const) {
-  it(`a report of "${lie}" instead of "${truth}" is found`, ({ mock }) => {
+  it(`the checkers catch a report of "${lie}" instead of "${truth}"`, ({ mock }) => {
     const { add } = EndReports.prototype;
     mock.method(
       EndReports.prototype,
@@ -42,7 +42,7 @@ for (const [truth, lie, finding] of [
   });
 }
 
-it('a loop that gives up after one failed start is found', ({ mock }) => {
+it('the checkers catch a restart loop that gives up after one failed start', ({ mock }) => {
   const { step } = RestartLoop.prototype;
   mock.method(
     RestartLoop.prototype,

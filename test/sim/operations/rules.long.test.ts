@@ -25,17 +25,19 @@ function firstChecker(...features: Feature[]): string {
   return 'none';
 }
 
-it('a log that lets the host with the last copy go is found', ({ mock }) => {
+it("the checkers catch a log that allows removing the host with a VM's last copy", ({ mock }) => {
   mock.method(VmHistories.prototype, 'lastCopiesOn', () => []);
   assert.match(firstChecker('restarts'), /^(log\/a-host-with-|core\/a-motion-)/);
 });
 
-it('a log that takes one word under PBFT is found, although no host lies', ({ mock }) => {
+it("the checkers catch a PBFT log that accepts a single host's attestation, even if no host lies", ({
+  mock,
+}) => {
   mock.method(Testimonies.prototype, 'refusalOf', () => null);
   assert.match(firstChecker('restarts', 'pbft'), /^log\/pbft-/);
 });
 
-it('an unreadable record that counts as a dead process is found', ({ mock }) => {
+it('the checkers catch an agent that treats an unreadable record as a dead process', ({ mock }) => {
   mock.method(
     QemuRecords.prototype,
     'recover',
@@ -46,18 +48,18 @@ it('an unreadable record that counts as a dead process is found', ({ mock }) => 
   assert.match(firstChecker('damagedRecords'), /^(host\/gone-first|one-runner)$/);
 });
 
-it('a snapshot that is reported only at a stop is found', ({ mock }) => {
+it('the checkers catch a snapshot that is reported only when the VM stops', ({ mock }) => {
   mock.method(RunReports.prototype, 'poll', () => {});
   assert.equal(firstChecker('sharedDisk', 'monitor'), 'host/reports-images');
 });
 
-it('a start that overlooks an unrecorded overlay is found', ({ mock }) => {
+it('the checkers catch a VM start that overlooks an unrecorded overlay', ({ mock }) => {
   mock.method(HostStorage.prototype, 'findNewerOverlay', () => null);
   assert.equal(firstChecker('sharedDisk', 'monitor'), 'last-write');
 });
 
 for (const state of ['left', 'arriving']) {
-  it(`an image without its mark "${state}" is found, although the log knows the current one`, ({
+  it(`the checkers catch an image that lacks its "${state}" marker, although the log knows the current image`, ({
     mock,
   }) => {
     // The staged records are spared, or `core/marks-follow-the-image` would find it first.
@@ -66,7 +68,7 @@ for (const state of ['left', 'arriving']) {
   });
 }
 
-it('a mark that stays after an aborted migration is found', ({ mock }) => {
+it('the checkers catch an image marker that remains after an aborted migration', ({ mock }) => {
   const onRun = ({ site }: OperationsRun): void => {
     const op = new Operator(site, 'test');
     function* script(): Script {

@@ -5,7 +5,7 @@ import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 
 const short = { timing: { chaosUs: 12_000_000 } };
 
-describe('the scenario operations', () => {
+describe('the operations scenario', () => {
   it('passes its first seeds', () => {
     for (const seed of [1, 2]) {
       const { violation, sometimes } = simulate(operationsScenario(), { seed, ...short });
@@ -14,7 +14,7 @@ describe('the scenario operations', () => {
     }
   });
 
-  it('repeats a seed event by event', () => {
+  it('reproduces a seed event by event', () => {
     const features = ['migrations', 'restarts', 'localDisk', 'monitor', 'sabotage'] as const;
     const options = { seed: 3, hosts: 3, ...short };
     const { equal, result } = checkDeterminism(operationsScenario({ features }), options);

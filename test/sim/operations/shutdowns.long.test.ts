@@ -24,7 +24,7 @@ function firstViolation(plant: (node: SpawnedNode) => void = () => {}): string {
   return 'none';
 }
 
-it('hosts shut down in order under faults', () => {
+it('hosts shut down cleanly under faults', () => {
   for (const [seed, feature] of [
     [1, 'domains'],
     [2, 'evacuatesAtShutdown'],
@@ -34,24 +34,24 @@ it('hosts shut down in order under faults', () => {
   }
 });
 
-it('fencing that ignores an announcement is found', () => {
+it('the checkers catch fencing that ignores an announced shutdown', () => {
   const found = firstViolation(({ vms }) => Object.assign(vms.known, { recordOf: () => null }));
   assert.match(found, /fenced during its announced reboot/);
 });
 
-it('a shutdown that takes its VMs out of failover is found', () => {
+it('the checkers catch a host shutdown that excludes its VMs from failover', () => {
   const found = firstViolation(({ view }) => Object.assign(view, { canFailOver: () => false }));
   assert.match(found, /stays off after the shutdown/);
 });
 
-it('an autostart on a host that is shutting down is found', () => {
+it('the checkers catch an autostart on a host that is shutting down', () => {
   const found = firstViolation(({ vms }) =>
     Object.assign(vms.known, { isShuttingDown: () => false }),
   );
   assert.match(found, /boots on .*, which is shutting down/);
 });
 
-it('a shutdown that does not wait for its guests is found', ({ mock }) => {
+it('the checkers catch a host shutdown that does not wait for its VMs', ({ mock }) => {
   mock.getter(HostShutdown.prototype, 'progress', () => ({
     isOver: true,
     remaining: [],
@@ -60,12 +60,14 @@ it('a shutdown that does not wait for its guests is found', ({ mock }) => {
   assert.match(firstViolation(), /still runs there/);
 });
 
-it('a start that does not wait for its mounts is found', ({ mock }) => {
+it('the checkers catch a VM start that does not wait for its mounts', ({ mock }) => {
   mock.method(Machine.prototype, 'mountProblem', () => null);
   assert.match(firstViolation(), /storage is not mounted/);
 });
 
-it('a shutdown without an agent that presses no button is found', ({ mock }) => {
+it("the checkers catch a host shutdown without an agent that does not press the VMs' power buttons", ({
+  mock,
+}) => {
   mock.method(PowerButtons.prototype, 'step', () => [{ type: 'finish' }]);
   assert.match(firstViolation(), /without an agent, and cache still runs/);
 });

@@ -40,7 +40,7 @@ it('a migration waits five minutes for a destination that makes progress', () =>
     assert.ok(op.site.world.nowUs > 300 * SECOND_US);
   }));
 
-it('a start waits five minutes for another host, and meanwhile no second one begins', () =>
+it('a VM start waits five minutes for another host, and no second start begins meanwhile', () =>
   play(FIVE_MINUTES, function* (op, owner, to) {
     yield* op.run(owner, { type: 'stop', vm: 'cache', force: true });
     let answer = 'none';
@@ -57,7 +57,7 @@ it('a start waits five minutes for another host, and meanwhile no second one beg
     assert.deepEqual([answer, op.hostOf('cache')?.name], [to.name, to.name]);
   }));
 
-it('a migration and a start give up once the reports of progress end', () =>
+it('a migration and a VM start time out once progress reports stop', () =>
   play(HANGS, function* (op, owner, to) {
     const moved = yield* op.run(owner, { type: 'migrate', vm: 'cache', options: { to: to.name } });
     assert.match(printed(moved), /did not finish starting/);
@@ -66,7 +66,7 @@ it('a migration and a start give up once the reports of progress end', () =>
     assert.match(printed(yield* op.run(owner, { type: 'start', vm: 'cache', host })), /not answer/);
   }));
 
-it('the failover of other VMs does not wait for a slow one', () =>
+it('a VM that starts slowly does not delay the failover of other VMs', () =>
   play(FIVE_MINUTES, function* (op, owner, other) {
     yield* op.run(other, { type: 'stop', vm: 'web', force: true });
     yield* op.run(other, { type: 'start', vm: 'web', host: owner.name });

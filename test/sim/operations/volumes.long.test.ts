@@ -35,7 +35,7 @@ function violationOf(feature: Feature, seed: number): string | undefined {
 }
 
 for (const [name, feature, method, planted, damage] of PLANTED) {
-  it(`${name} is found`, ({ mock }) => {
+  it(`the checkers catch ${name}`, ({ mock }) => {
     mock.method(HostVolumes.prototype, method, planted);
     let seed = 0;
     let found: string | undefined;

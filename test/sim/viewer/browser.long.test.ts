@@ -10,7 +10,7 @@ const FOLDER = new URL('../../../../build/page/', import.meta.url);
 const MARKUP = '</script><img src=x>';
 const skip = hasBrowser() ? false : 'no chromium here: apt-get install -y chromium';
 
-test('the viewer opens at the violation, filters, and shows what an event changed', {
+test('the trace viewer opens at the violation, filters events, and shows what an event changed', {
   skip,
 }, async (t) => {
   const checkers = [{ name: 'planted', audit: () => ({ message: MARKUP }) }];

@@ -11,7 +11,7 @@ function lastValue({ initial, rows }: Timeline, lane: number, field: string): un
   return changes.findLast((change) => change[0] === lane && change[1] === field)?.[2];
 }
 
-test('a watched run keeps its trace, and every message follows its cause', async () => {
+test("recording a timeline does not change a run's trace, and every message comes after its cause", async () => {
   const scenario = await loadScenario('register');
   let lost = 0;
   for (let seed = 1; seed <= 10; seed += 1) {
@@ -26,7 +26,7 @@ test('a watched run keeps its trace, and every message follows its cause', async
   assert.ok(lost > 0);
 });
 
-test('the changes of the last events add up to the final state of the simulator', async () => {
+test("applying the recorded state changes yields the simulator's final state", async () => {
   const raft = await loadScenario('raft');
   let states: (object | null | undefined)[] = [];
   const finalState = ({ world }: Run): null => {
@@ -44,7 +44,7 @@ test('the changes of the last events add up to the final state of the simulator'
   }
 });
 
-test('a sketch of a cycle, a page or a long list is short', () => {
+test("the viewer's summary of a cyclic object, a memory page or a long list is short", () => {
   const cycle: Record<string, unknown> = { list: Array(10_000).fill(1) };
   cycle['self'] = cycle;
   assert.ok(sketch(cycle).length < 500);

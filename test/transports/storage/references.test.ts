@@ -18,8 +18,8 @@ const disk = (name: string, bytes?: Uint8Array, offset?: number): string =>
 const afterASecond = ({ wireBytes }: { readonly wireBytes: number }): boolean =>
   wireBytes > MIB / 2;
 
-describe('on storage that works', () => {
-  test('pages go by reference in the first round, and never later', async () => {
+describe('on healthy storage', () => {
+  test('pages are sent as references to disk blocks in the first round only', async () => {
     const [first, second] = await sendMemory({ sourceFile: disk('plain'), rounds: 2 });
     assert.equal(first.indexedBytes, MEMORY.length);
     assert.ok(first.referencedBytes > MEMORY.length / 2, JSON.stringify(first));
@@ -33,7 +33,7 @@ describe('on storage that works', () => {
     assert.deepEqual([sent.indexedBytes, sent.referencedBytes], [0, 0]);
   });
 
-  test('the index of a disk of a terabyte skips its holes, and ends at its limit', async () => {
+  test("indexing a 1 TB disk skips its holes, and stops at the index's size limit", async () => {
     const [sent] = await sendMemory({
       sourceFile: disk('large', Buffer.concat([MEMORY.subarray(3 * MIB), MEMORY]), 2 ** 40),
       indexBytesMax: 2 * MIB,
@@ -108,7 +108,7 @@ describe('on faulty storage', () => {
     });
   }
 
-  test('the link carries the pages that a slow disk does not deliver in time', async () => {
+  test('pages that a slow disk does not deliver in time are sent over the link', async () => {
     const sent = await sendWith('source.works', 'destination.crawls');
     assert.ok(sent.refusedPages > 0);
     assert.equal(sent.referencedBytes, (sent.duplicatePages - sent.refusedPages) * 4096);

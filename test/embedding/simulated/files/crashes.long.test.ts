@@ -56,7 +56,7 @@ function replacer(flush: boolean): Agent {
   };
 }
 
-test('a rename without a sync tears the file in most runs, and with a sync in none', async () => {
+test('after crashes, write-then-rename leaves a torn file in most runs without fsync, and never with fsync', async () => {
   let torn = 0;
   for (let seed = 1; seed <= 12; seed += 1) {
     assert.equal((await crashing(replacer(true), seed, 4)).violation, null);
@@ -66,7 +66,7 @@ test('a rename without a sync tears the file in most runs, and with a sync in no
   assert.ok(torn > 6, `${torn} of 12`);
 });
 
-test('a seed repeats the losses, and another seed has others', async () => {
+test('the same seed loses the same data in a crash, and another seed loses different data', async () => {
   const run = async (seed: number) => {
     const seen: unknown[] = [];
     const agent: Agent = async (_, { files }) => {
@@ -80,7 +80,7 @@ test('a seed repeats the losses, and another seed has others', async () => {
   assert.notDeepEqual((await run(1)).seen, (await run(2)).seen);
 });
 
-test('an unsynced append is cut at a page, and synced data stays', async () => {
+test('a crash truncates an unsynced append at a page boundary, and keeps synced data', async () => {
   const found = await outcomes(
     async (files, at) => {
       await files.writeFile(`${at}/log`, 'a'.repeat(100), { flush: true });
@@ -91,7 +91,7 @@ test('an unsynced append is cut at a page, and synced data stays', async () => {
   assert.deepEqual(found, [100, PAGE, 2 * PAGE, 2 * PAGE + 100]);
 });
 
-test('each overwritten page is old or new', async () => {
+test('after a crash, each page overwritten without fsync holds either its old or its new content', async () => {
   const found = await outcomes(
     async (files, at) => {
       await files.writeFile(`${at}/f`, 'o'.repeat(2 * PAGE), { flush: true });
@@ -102,7 +102,7 @@ test('each overwritten page is old or new', async () => {
   assert.deepEqual(found, ['nn', 'no', 'on', 'oo']);
 });
 
-test('a file that is rewritten in place may be empty', async () => {
+test('after a crash, a file rewritten without fsync may be old, new or empty', async () => {
   const found = await outcomes(
     async (files, at) => {
       await files.writeFile(`${at}/f`, 'the old text', { flush: true });
@@ -113,7 +113,7 @@ test('a file that is rewritten in place may be empty', async () => {
   assert.deepEqual(found, ['', 'new', 'the old text']);
 });
 
-test('renames are lost from the end, unless their directory is synced', async () => {
+test('a crash may lose the most recent renames, unless their directory was synced', async () => {
   const renameTwice = async (files: Files, at: string): Promise<void> => {
     for (const name of ['a', 'b']) await files.writeFile(`${at}/${name}`, '', { flush: true });
     await files.rename(`${at}/a`, `${at}/x`);
@@ -125,7 +125,7 @@ test('renames are lost from the end, unless their directory is synced', async ()
   assert.deepEqual(await outcomes(synced, names), ['xy']);
 });
 
-test('what was written over 30 s before a crash survives without a sync', async () => {
+test('data written more than 30 s before a crash survives without fsync', async () => {
   const names = [...'abcdefgh'];
   const found: string[] = [];
   let starts = 0;

@@ -23,7 +23,7 @@ function during(kind: Fault['kind']) {
   return { plan, timing: { chaosUs: 1_000_000 } };
 }
 
-test('each host has its own files in each run, and the real disk has none of them', async () => {
+test('each simulated host has its own files in each run, and nothing is written to the real disk', async () => {
   const name = `dwcp-simulated-${process.pid}`;
   const kept: Files[] = [promises];
   const agent: Agent = async ({ id }, { files }) => {
@@ -45,7 +45,7 @@ test('each host has its own files in each run, and the real disk has none of the
   assert.equal(existsSync(`/tmp/${name}`), false);
 });
 
-test('a file travels from one host to another through streams', async () => {
+test('a simulated file can be streamed from one host to another', async () => {
   const image = Buffer.alloc(300_000, 'image');
   let target: Files | undefined;
   const agent: Agent = async ({ id, streams }, { files, sleep }) => {
@@ -62,7 +62,7 @@ test('a file travels from one host to another through streams', async () => {
   assert.equal(await violationOf(agent, { hosts: 2, settled }), null);
 });
 
-test('a handle closes only after its calls and streams, as a real one does', async () => {
+test('a file handle closes only after its pending calls and streams have finished, as in Node', async () => {
   const check = async (path: string): Promise<void> => {
     const written = await promises.open(path, 'w');
     void written.write('one\n', 0);
@@ -80,7 +80,7 @@ test('a handle closes only after its calls and streams, as a real one does', asy
   await runToEnd(() => check('file'));
 });
 
-test('a file keeps the owner and times that it is given', () =>
+test('stat returns the owner and times set by chown and utimes', () =>
   runToEnd(async (_, { files }) => {
     await files.writeFile('f', '');
     assert.ok(Date.now() - (await files.stat('f')).mtimeMs <= 2);
@@ -91,7 +91,7 @@ test('a file keeps the owner and times that it is given', () =>
   }));
 
 for (const kind of ['disk-stall', 'pause'] as const) {
-  test(`a ${kind} holds a call until it ends`, () =>
+  test(`a ${kind} fault blocks a file system call until the fault ends`, () =>
     runToEnd(async (_, { files }) => {
       const startMs = performance.now();
       let longestMs = 0;
@@ -112,7 +112,7 @@ test('a full disk refuses writes until the fault ends', () =>
     await files.writeFile('f', 'x');
   }, during('disk-full')));
 
-test('after a failed sync, a second one succeeds but has not saved the data', async () => {
+test('after a failed fsync, a second fsync succeeds but the data is still lost in a crash', async () => {
   const found: string[] = [];
   const agent: Agent = async (_, { files, sleep }) => {
     if (existsSync('f')) return void found.push(await files.readFile('f', 'utf8'));
@@ -130,7 +130,7 @@ test('after a failed sync, a second one succeeds but has not saved the data', as
   assert.deepEqual(found, ['EIO', 'new', '\0\0\0']);
 });
 
-test('a disk holds 1 GiB, and a removed file frees its space', () =>
+test('a simulated disk holds 1 GiB, and deleting a file frees its space', () =>
   runToEnd(async (_, { files }) => {
     await files.writeFile('f', Buffer.alloc(2 * MIB));
     const tooMuch = Buffer.alloc(1_023 * MIB);
@@ -147,7 +147,7 @@ test('a disk holds 1 GiB, and a removed file frees its space', () =>
   }));
 
 for (const kind of ['crash', 'pause', 'disk-stall', 'disk-full', 'disk-fsync-error'] as const) {
-  test(`the test reads and writes at once during a ${kind}, and durably`, async () => {
+  test(`the test's own file access is immediate and durable during a ${kind} fault`, async () => {
     let files: Files;
     const found: unknown[] = [];
     const use = async (): Promise<void> => {
@@ -182,7 +182,7 @@ const UNSUPPORTED: readonly [what: string, use: () => unknown, message: RegExp][
   ['a watch', () => promises.watch('.'), /do not support watch/],
   ['bigint', () => promises.stat('.', { bigint: true }), /bigint/],
   ["the kernel's files", () => existsSync('/dev/kvm'), /such as \/dev\/kvm/],
-  ["the kernel's files later", () => promises.readFile('/proc/stat'), /such as \/proc\/stat/],
+  ['a file in /proc asynchronously', () => promises.readFile('/proc/stat'), /such as \/proc\/stat/],
   ['a real descriptor', () => fs.fstatSync(0), /fstatSync in a simulation/],
 ];
 
@@ -198,12 +198,12 @@ for (const [what, use, message] of UNSUPPORTED) {
   });
 }
 
-test('node:fs fails the run in settled, which has no host', async () => {
+test('using node:fs in the settled callback fails the run, because the callback runs on no host', async () => {
   const violation = await violationOf(() => {}, { settled: () => existsSync('/tmp') });
   assert.match(violation?.message ?? '', /^observer: .*existsSync/);
 });
 
-test('the exception of a callback is uncaught', async () => {
+test('an exception in a node:fs callback fails the run as an uncaught exception', async () => {
   const violation = await violationOf(() => fs.stat('.', () => assert.fail('boom')));
   assert.equal(violation?.checker, 'uncaught');
 });

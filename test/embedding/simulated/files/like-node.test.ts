@@ -150,7 +150,7 @@ function failure({ code, errno, syscall, path, message }: NodeJS.ErrnoException)
   return { code, errno, syscall, path, message };
 }
 
-test('random calls of node:fs have the same results in an agent as on a real disk', async () => {
+test('random node:fs calls give the same results on simulated files as on a real disk', async () => {
   const program = fc.array(step, { maxLength: 80, size: 'max' });
   const property = fc.asyncProperty(program, async (all) => {
     const real = await new Player().play(all);

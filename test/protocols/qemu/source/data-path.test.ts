@@ -25,7 +25,7 @@ const PREPARED: PreparedFacts = {
   awaitsSwitchover: true,
 };
 
-test('each obstacle to the direct path is named, and the flag is evaluated last', () => {
+test('each obstacle to the direct (shared RAM) path is reported, and the flag is evaluated last', () => {
   const isFlagOn = (): boolean => assert.fail('the flag was evaluated');
   const reason = (facts: Partial<DataPathFacts>): string =>
     chooseDataPath({ ...PLAIN, ...facts }).memory.reason ?? 'direct';
@@ -38,7 +38,7 @@ test('each obstacle to the direct path is named, and the flag is evaluated last'
   assert.match(reason({ prepared: { ...PREPARED, offer: older } }), /its release is older/);
 });
 
-test('pages are taken out of the stream on every link, unless the stream must stay whole', () => {
+test("pages are extracted from QEMU's migration stream on every link, unless the stream must stay unmodified", () => {
   const route = (prepared: Partial<PreparedFacts>, mayPostcopy = false): string =>
     chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...PREPARED, ...prepared } }).route;
   for (const change of [{}, { isRaw: true }, { copiesDisks: true }, { awaitsSwitchover: false }]) {
@@ -49,7 +49,7 @@ test('pages are taken out of the stream on every link, unless the stream must st
   assert.equal(route({ offer: { path: 'stream', takesPages: false, reason: null } }), 'whole');
 });
 
-test('only a fast, unencrypted link gets a dedicated connection, and the reason says why not', () => {
+test('only a fast, unencrypted link gets a dedicated connection, and other links report why not', () => {
   const offer = { path: 'stream', takesPages: true, reason: null } as const;
   const fast = { ...PREPARED, offer: { ...offer, ticket: 7 }, isRaw: true, isPlainTcp: true };
   const choose = (change: Partial<PreparedFacts>, mayPostcopy = false): DataPath =>
@@ -80,7 +80,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and the reason 
   }
 });
 
-test('QEMU leaves the switchover to us from 8.1 on, until machine version 11.1', () => {
+test('QEMU lets the agent control the switchover from version 8.1 on, until machine version 11.1', () => {
   const modern = ['events', 'switchover-ack'];
   assert.equal(awaitsSwitchover(['events'], 'pc-q35-7.2', []), false, 'before 8.1');
   assert.equal(awaitsSwitchover(modern, 'pc-q35-10.0', []), true);

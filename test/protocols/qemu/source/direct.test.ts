@@ -30,7 +30,7 @@ function fencing(): Direct {
   return bench.answer('migrate-continue').send({ type: 'fence' });
 }
 
-test('the last scan waits for QEMU to pause, and the devices wait for the last pages', () => {
+test('the last scan waits for QEMU to pause, and the device state is sent after the last pages', () => {
   assert.deepEqual(pausing().event('STOP').pending, []);
   assert.deepEqual(inLastRound().answer('checkRamLeftOut').pending, ['lastRound']);
   assert.deepEqual(inLastRound().answer('lastRound').pending, ['checkRamLeftOut']);
@@ -45,7 +45,7 @@ test('with copied disks QEMU is left waiting, and the drives are checked before 
   assert.deepEqual([bench.pending, bench.results.at(-1)], [[], 'fence ERR_DWCP_GUEST_STATE']);
 });
 
-test('a VM that its operator had paused is to stay paused at its destination', () => {
+test('a VM that the operator had paused is marked to stay paused at the destination', () => {
   const staysPaused = (status: string): unknown => {
     const bench = pausing(true, status).event('MIGRATION', { status: 'pre-switchover' });
     const { outcome } = bench.answer('checkRamLeftOut').answer('lastRound').effects.at(-1) ?? {};
@@ -106,7 +106,7 @@ test('a throttle that fails or is aborted is lifted, and never renewed', () => {
   }
 });
 
-test('no device is sent after an abort', () => {
+test('no device state is sent after an abort', () => {
   const bench = inLastRound().answer('checkRamLeftOut').send({ type: 'close' });
   assert.deepEqual(bench.answer('lastRound').pending, []);
 });

@@ -30,7 +30,7 @@ function vcpu(values: object): object {
 const KVM = { 'query-kvm': { enabled: true }, 'query-cpus-fast': [{ 'qom-path': '/cpu' }] };
 const PLAIN = vcpu({ nested_run: 0, guest_mode: false });
 
-test('one vCPU that entered a nested guest, or arrived inside one, rules the direct path out', () => {
+test('a vCPU that entered a nested guest, or migrated in while inside one, rules out the direct path', () => {
   for (const values of [
     { nested_run: 3, guest_mode: false },
     { nested_run: 0, guest_mode: true },
@@ -43,7 +43,7 @@ test('one vCPU that entered a nested guest, or arrived inside one, rules the dir
   }
 });
 
-test('a KVM guest is checked again in the pause, and an emulated one is not', () => {
+test('a KVM VM is checked for nested guests again once paused, and an emulated VM is not', () => {
   assert.equal(play(checkNestingAtStart('vm'), { ...KVM, 'query-stats': [PLAIN] }), true);
   assert.equal(nestingError('vm', [PLAIN]), null);
   for (const tcg of [
@@ -53,7 +53,7 @@ test('a KVM guest is checked again in the pause, and an emulated one is not', ()
     assert.equal(play(checkNestingAtStart('vm'), tcg), false);
 });
 
-test('without complete statistics, only a CPU that cannot nest takes the direct path', () => {
+test('without complete KVM statistics, the direct path is used only if the CPU lacks nested virtualization', () => {
   for (const stats of [REFUSAL, [], 'garbled', [PLAIN, vcpu({ nested_run: 0 })]]) {
     const obstacle = (cpu: object): string | null =>
       play(nestingObstacle(), { ...KVM, 'query-stats': stats, ...cpu });

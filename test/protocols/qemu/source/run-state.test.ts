@@ -36,7 +36,7 @@ test("QEMU is thawed, and its migration is cancelled once and awaited, before th
   assert.deepEqual(bench.results, ['reclaimed ok']);
 });
 
-test('a silent QEMU is asked until it answers, and a refusal is final', () => {
+test('an unresponsive QEMU is queried until it replies, and a refusal is not retried', () => {
   const bench = reclaiming('stopped');
   for (let tries = 0; tries < 100; tries += 1) bench.answer('query-migrate', TIMEOUT).tick();
   bench.answer('query-migrate').status('paused').answer('cont', TIMEOUT).tick();
@@ -53,13 +53,13 @@ test('a VM whose failed migration is not finalized yet is resumed once it is', (
   assert.deepEqual(bench.pending, ['cont']);
 });
 
-test('a second request joins the first, so that no retry outlives it into the next migration', () => {
+test('a second resume request joins the first, so that no retry carries over into the next migration', () => {
   const bench = reclaiming('stopped').send({ type: 'reclaim', cause: 'stopped' });
   bench.answer('query-migrate').status('running').tick();
   assert.deepEqual([bench.pending, bench.results], [[], ['reclaimed ok']]);
 });
 
-test('the retries end with the process, and a detached VM is not thawed', () => {
+test('resume retries stop when the QEMU process exits, and a detached VM is not thawed', () => {
   const bench = reclaiming('stopped').answer('query-migrate', TIMEOUT);
   bench.send({ type: 'exited', error: GONE }).tick();
   assert.deepEqual([bench.pending, bench.results], [[], ['reclaimed ERR_DWCP_GUEST_FAILED']]);
@@ -69,7 +69,7 @@ test('the retries end with the process, and a detached VM is not thawed', () => 
   assert.deepEqual(types, ['reclaimed']);
 });
 
-test('a poll settles a VM that runs unsettled, but not one that migrates', () => {
+test('a poll corrects the recorded pause cause of a VM found running, except during a migration', () => {
   const machine = new RunState('vm', 'stopped');
   const settles = (runs: boolean): boolean =>
     machine.step({ type: 'polled', runs, cause: 'stopped' }).some(({ type }) => type === 'settle');

@@ -41,14 +41,14 @@ function inPostcopy(): Stream {
   return bench.status('paused').answer('checkUnchanged').send({ type: 'postcopy' });
 }
 
-test('the switchover notes, pauses, confirms, compares and freezes, in this order', () => {
+test('the switchover records the pause cause, pauses, confirms, compares and freezes, in this order', () => {
   const bench = paused().send({ type: 'fence' }).status('finish-migrate');
   assert.deepEqual(bench.pending, ['checkUnchanged']);
   bench.answer('checkUnchanged').answer('freeze');
   assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ok', 'fence ok']]);
 });
 
-test('a VM is not paused when the note cannot be written, or after an abort', () => {
+test('a VM is not paused if the pause cause cannot be recorded, or after an abort', () => {
   const full = new DwcpError('ERR_DWCP_GUEST_FAILED', 'ENOSPC');
   const bench = opened().send(STOP_AND_COPY).status('running').answer('note stopped', full);
   assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ERR_DWCP_GUEST_FAILED']]);
@@ -63,7 +63,7 @@ test('a VM that its operator paused a moment ago arrives paused', () => {
   assert.equal(Reflect.get(Object(outcome.value), 'staysPaused'), true);
 });
 
-test('a switchover that a waiting QEMU begins shows that somebody else paused the VM', () => {
+test('if a QEMU that waits for a pause begins the switchover, the pause is treated as external and is kept', () => {
   const options = {
     socketPath: '/out',
     route: 'pages' as const,
@@ -99,7 +99,7 @@ test('post-copy is refused when QEMU paused the VM itself, because it would also
   }
 });
 
-test('post-copy outlasts a silent QEMU, but neither a refusal nor a lost stream', () => {
+test('post-copy survives an unresponsive QEMU, but fails on a refusal or a lost stream', () => {
   const bench = inPostcopy().answer('migrate-start-postcopy', TIMEOUT).tick();
   bench.answer('migrate-start-postcopy').event('MIGRATION', { status: 'completed' });
   assert.equal(bench.results.at(-1), 'postcopy ok');
@@ -109,7 +109,7 @@ test('post-copy outlasts a silent QEMU, but neither a refusal nor a lost stream'
   assert.equal(lost.results.at(-1), 'postcopy ERR_DWCP_GUEST_FAILED');
 });
 
-test("samples of a silent QEMU do not fill the monitor's queue", () => {
+test("polling an unresponsive QEMU does not fill the monitor's command queue", () => {
   const bench = opened();
   for (let ticks = 0; ticks < 100; ticks += 1) bench.tick();
   assert.deepEqual(bench.pending, ['query-migrate']);
@@ -121,7 +121,7 @@ test("QEMU's own pause ends the round, also when the first query about it timed 
   assert.deepEqual(measure(bench.send({ type: 'carried' })).results, ['round ok']);
 });
 
-test('a round reads on before it asks QEMU, which may be blocked in its last pass', () => {
+test('a round keeps reading the stream before it queries QEMU, which may be blocked in its last pass', () => {
   const source = new StreamSource('vm', false, { socketPath: '/out', route: 'pages' });
   source.step({ type: 'round', nowUs: 0 });
   source.step({ type: 'event', event: { name: 'MIGRATION_PASS', data: { pass: 2 } } });
@@ -138,7 +138,7 @@ function startsOver(bench: Stream): string | null {
   return outcome?.ok === false && outcome.error instanceof StartOver ? outcome.error.message : null;
 }
 
-test('a round over a dedicated connection starts over when the link needs the engine', () => {
+test('a round over a dedicated connection restarts when the link comes to need the transfer engine', () => {
   const check = (link: object, ackedBytes = 0, networkUs = 0): StreamInput => ({
     type: 'linkChecked',
     link: { isRaw: true, isLimited: false, ...link },
@@ -156,7 +156,7 @@ test('a round over a dedicated connection starts over when the link needs the en
   assert.deepEqual(pausing.send(check({ isLimited: true })).results, []);
 });
 
-test("a dedicated connection that breaks starts the copy over, but an operator's cancel does not", () => {
+test("a broken dedicated connection restarts the copy, but an operator's cancel does not", () => {
   const after = (status: string): string | null =>
     startsOver(
       dedicated()
@@ -168,7 +168,7 @@ test("a dedicated connection that breaks starts the copy over, but an operator's
   assert.equal(after('cancelled'), null);
 });
 
-test("a pause that two passes follow is the operator's, even if QEMU finishes before it is read", () => {
+test('a pause followed by two more passes is attributed to the operator, even if QEMU finishes before it is read', () => {
   const isOperators = (...names: string[]): boolean => {
     const bench = opened();
     for (const name of names) bench.send({ type: 'event', event: { name, data: {} } });
