@@ -1,5 +1,5 @@
 /** Agents as processes, for the benchmarks that migrate VMs between them. */
-import type { AdminClient } from '../src/agent/admin/client.ts';
+import type { AdminClient } from '../src/agent/admin-client.ts';
 import type { DemoCluster, DemoClusterOptions } from '../src/lab/cluster.ts';
 import { assert } from '../src/util/assert.ts';
 import { until } from './until.ts';

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult } from '../document.ts';

@@ -2,7 +2,7 @@
  * Kills and replaces the initial voters one after the other, the leader first, while VMs are being
  * migrated.
  */
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { BenchResult } from '../document.ts';

@@ -3,7 +3,7 @@
  * where the VM runs.
  */
 import { randomInt } from 'node:crypto';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { SELDOM, until } from '../until.ts';

@@ -1,4 +1,4 @@
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import { until } from '../until.ts';
 

@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';

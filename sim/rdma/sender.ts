@@ -108,7 +108,7 @@ export class RdmaSender {
   }
 
   #acked({ ack, refused }: ToSource & { readonly type: 'ack' }): void {
-    const released = this.#core.acked(ack.cumulative, ack.creditBytes, ack.landed);
+    const released = this.#core.acked(ack.cumulative, ack.creditBytes, ack.written);
     assert(released !== null, 'only sent chunks are acknowledged');
     for (const seq of released) {
       const { pages, named, isZeroCopy } = this.#staged.get(seq) as Staged;

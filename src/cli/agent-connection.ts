@@ -3,7 +3,7 @@
  * address and certificate.
  */
 import type { Command } from 'commander';
-import type { AdminClient } from '../agent/admin/client.ts';
+import type { AdminClient } from '../agent/admin-client.ts';
 import type { AgentConfig } from '../agent/config.ts';
 import { CONFIG_DEFAULTS, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -69,7 +69,7 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
     options.agent === undefined
       ? (config?.admin.listen ?? { host: '127.0.0.1', port: 7002 })
       : accept(address, '--agent', options.agent);
-  const { AdminClient } = await import('../agent/admin/client.ts');
+  const { AdminClient } = await import('../agent/admin-client.ts');
   const { loadNode } = await import('../identity/files.ts');
   return new AdminClient({
     address: at,

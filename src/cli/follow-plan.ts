@@ -1,6 +1,6 @@
 /** Runs a proposed plan and prints each step. The plan continues if the command is interrupted. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AdminClient } from '../agent/admin/client.ts';
+import type { AdminClient } from '../agent/admin-client.ts';
 import type { Plan } from '../ports/placement.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type JsonOption, printResult } from './output.ts';

@@ -1,7 +1,7 @@
 /** `dwcp vm adopt`: takes over a running QEMU, or domains of libvirt. */
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import type { AdminClient } from '../agent/admin/client.ts';
+import type { AdminClient } from '../agent/admin-client.ts';
 import type { DefinedDomain } from '../ports/domains.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from './agent-connection.ts';

@@ -1,6 +1,6 @@
 /** Migrates VMs from host to host in a circle, for the web UI demo and for endurance runs. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AdminClient } from '../agent/admin/client.ts';
+import type { AdminClient } from '../agent/admin-client.ts';
 import type { MigrateOptions, MigrationReceipt } from '../api.ts';
 import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
-import { AdminClient } from '../agent/admin/client.ts';
+import { AdminClient } from '../agent/admin-client.ts';
 import { logLineForPeople } from '../agent/log/line.ts';
 import { type Authority, createAuthority, issueNode } from '../identity/authority.ts';
 import { saveNode } from '../identity/files.ts';

@@ -13,7 +13,7 @@ type Parts = readonly Uint8Array[];
 /** One library's cipher, for tests. Each part of `from` is written to the same part of `to`. */
 export interface AesGcm {
   /** Returns the authentication tag. */
-  seal(nonce: Uint8Array, header: Uint8Array, from: Parts, to: Parts): Uint8Array;
+  encrypt(nonce: Uint8Array, header: Uint8Array, from: Parts, to: Parts): Uint8Array;
   open(nonce: Uint8Array, header: Uint8Array, from: Parts, to: Parts, tag: Uint8Array): boolean;
 }
 

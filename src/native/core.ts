@@ -12,7 +12,7 @@ export interface LinkAck {
    * The sequence numbers above `cumulative` that were received and written (selective
    * acknowledgement).
    */
-  readonly landed: readonly number[];
+  readonly written: readonly number[];
 }
 
 /**
@@ -34,7 +34,7 @@ export interface LinkSendCore {
    * Returns the newly acknowledged sequence numbers, or null if the peer acknowledges a chunk that
    * was never sent.
    */
-  acked(cumulative: number, creditBytes: number, landed: readonly number[]): number[] | null;
+  acked(cumulative: number, creditBytes: number, written: readonly number[]): number[] | null;
   cumulative(): number;
   lastSeq(): number;
 }
@@ -85,9 +85,9 @@ export interface PageBatches {
 export interface RefusalLog {
   add(page: number): void;
   total(): number;
-  unheard(): boolean;
+  hasUnconfirmed(): boolean;
   tell(): { readonly first: number; readonly pages: readonly number[] } | null;
-  heard(refusals: number): boolean;
+  confirm(refusals: number): boolean;
   tick(): void;
 }
 

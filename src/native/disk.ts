@@ -9,7 +9,7 @@ import { type NativeRuns, runsOf } from './digests.ts';
 import { keyBytes, type NativeRegion } from './memory.ts';
 
 interface ImageHandle {
-  landing(): NativeRegion;
+  writeRegion(): NativeRegion;
   scan(firstPage: number, pageCount: number, survey: DiskSurvey | null, done: Answer<number>): void;
   digests(firstPage: number, pageCount: number, done: Answer<NativeRuns>): void;
   forgetDigests(done: Answer<void>): void;
@@ -84,8 +84,8 @@ export class DiskImage {
   /**
    * The region into which a transfer writes the image's blocks. A full disk fails that transfer.
    */
-  landing(): NativeRegion {
-    return this.#handle.landing();
+  writeRegion(): NativeRegion {
+    return this.#handle.writeRegion();
   }
 
   /**

@@ -190,7 +190,7 @@ export interface SealedFrame {
 export interface FrameEncryptor {
   encryptChunk(header: Uint8Array, body: Uint8Array): SealedFrame;
   encryptSmall(header: Uint8Array, body: Uint8Array): SealedFrame;
-  unseal(
+  decrypt(
     header: Uint8Array,
     nonce: Uint8Array,
     body: Uint8Array,

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { pino } from 'pino';
-import { AdminClient } from '../../src/agent/admin/client.ts';
+import { AdminClient } from '../../src/agent/admin-client.ts';
 import { type AgentParts, runAgent } from '../../src/agent/agent.ts';
 import type { AgentConfig } from '../../src/agent/config.ts';
 import type { StartNodeOptions } from '../../src/api.ts';

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';

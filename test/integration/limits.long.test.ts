@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../src/api.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { hasEnded, startCluster } from '../util/cluster.ts';

@@ -3,7 +3,7 @@
 import { execFileSync } from 'node:child_process';
 import { chmodSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { QemuRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { stderrTail } from '../../src/hypervisors/vmm/launch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';

@@ -38,7 +38,7 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
     for (const { key, tag } of VECTORS) {
       const parts = [hex(TEXT)];
       assert.deepEqual(
-        new AesGcm(name, hex(key), true).seal(NONCE, HEADER, parts, parts),
+        new AesGcm(name, hex(key), true).encrypt(NONCE, HEADER, parts, parts),
         hex(tag),
       );
       assert.ok(new AesGcm(name, hex(key), false).open(NONCE, HEADER, parts, parts, hex(tag)));
@@ -60,7 +60,7 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
         const expected = Buffer.concat([node.setAAD(header).update(text), node.final()]);
 
         const sealed = room(parts);
-        const tag = sealer.seal(nonce, header, parts, sealed);
+        const tag = sealer.encrypt(nonce, header, parts, sealed);
         assert.deepEqual([Buffer.concat(sealed), tag], [expected, node.getAuthTag()]);
         const opened = room(sealed);
         assert.ok(opener.open(nonce, header, sealed, opened, tag));
@@ -75,7 +75,7 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
   }, () => {
     const key = randomBytes(16);
     const [nonce, header, body] = [randomBytes(12), randomBytes(21), randomBytes(300)];
-    const tag = new AesGcm(name, key, true).seal(nonce, header, [body], [body]);
+    const tag = new AesGcm(name, key, true).encrypt(nonce, header, [body], [body]);
     const opener = new AesGcm(name, key, false);
     const opens = (): boolean => opener.open(nonce, header, [body], [Buffer.alloc(300)], tag);
     for (const field of [nonce, header, body, tag]) {

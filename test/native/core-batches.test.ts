@@ -68,5 +68,5 @@ test('refused pages are reported again until acknowledged, and an acknowledgemen
     assert.deepEqual([log.tell(), log.tell()], [{ first: 1, pages: [5] }, null]);
     for (let tick = 0; tick < 25; tick += 1) log.tick();
   }
-  assert.deepEqual([log.heard(2), log.heard(1), log.tell()], [false, true, null]);
+  assert.deepEqual([log.confirm(2), log.confirm(1), log.tell()], [false, true, null]);
 });

@@ -110,14 +110,14 @@ test('every chunk is written exactly once under any order of chunks, acks, dupli
         assert.equal(ack.cumulative, model.cumulative());
         assert.equal(ack.creditBytes, model.cumulative() * CHUNK_BYTES + WINDOW_BYTES);
         assert.deepEqual(
-          ack.landed,
+          ack.written,
           [...model.landed].filter((s) => s > ack.cumulative).sort((a, b) => a - b),
         );
         acks.push(ack);
         delivered.push(seq);
       };
       const acknowledge = (ack: LinkAck): void => {
-        const seqs = sender.acked(ack.cumulative, ack.creditBytes, ack.landed);
+        const seqs = sender.acked(ack.cumulative, ack.creditBytes, ack.written);
         assert.ok(seqs !== null);
         for (const seq of seqs) {
           assert.ok(model.landed.has(seq), 'released what never landed');

@@ -191,9 +191,9 @@ test('a sender can decrypt its own chunk, which becomes stale once its counter i
   const [header, body] = [randomBytes(48), randomBytes(5000)];
   const sealed = sealer.encryptChunk(header, body);
   assert.ok(!sealer.isStale(sealed.nonce));
-  const plain = sealer.unseal(header, sealed.nonce, sealed.body, sealed.tag);
+  const plain = sealer.decrypt(header, sealed.nonce, sealed.body, sealed.tag);
   assert.deepEqual(plain, body);
-  assert.equal(sealer.unseal(randomBytes(48), sealed.nonce, sealed.body, sealed.tag), null);
+  assert.equal(sealer.decrypt(randomBytes(48), sealed.nonce, sealed.body, sealed.tag), null);
   for (let frames = 0; frames < WINDOW / 2 - 1; frames += 1) sealer.encryptChunk(header, header);
   assert.ok(!sealer.isStale(sealed.nonce));
   sealer.encryptChunk(header, header);
@@ -204,7 +204,7 @@ test('a sender can decrypt its own chunk, which becomes stale once its counter i
   assert.ok(!worn.isStale(old.nonce));
   worn.encryptChunk(header, body);
   assert.ok(worn.isStale(old.nonce));
-  assert.deepEqual(worn.unseal(header, old.nonce, old.body, old.tag), body);
+  assert.deepEqual(worn.decrypt(header, old.nonce, old.body, old.tag), body);
 });
 
 test("many small frames do not make a chunk's nonce stale", () => {

@@ -6,7 +6,7 @@ import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';

@@ -42,7 +42,7 @@ test('pages are written to a file that may end inside the last page, and zero pa
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegion(from, 3, 2);
   const fd = openSync(path, 'r+');
-  const to = new DiskImage(sizeBytes, null, fd).landing();
+  const to = new DiskImage(sizeBytes, null, fd).writeRegion();
   const failures: DwcpError[] = [];
   const receiver = pair.target.receivePages({ ...NAME, region: to }, (e) => failures.push(e.error));
   let isAcked = false;
@@ -74,7 +74,7 @@ test('pages are written to a file that may end inside the last page, and zero pa
 test('a full disk fails the transfer, and no unwritten data is acknowledged', async () => {
   const fd = openSync('/dev/full', 'r+');
   const image = new DiskImage(4 * MIB, null, fd);
-  const to = image.landing();
+  const to = image.writeRegion();
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegion(from, 4, 0);
   const failures: DwcpError[] = [];
@@ -105,7 +105,7 @@ test('nothing is written to a closed image, even while its transfer is still ope
   fillRegion(from, 5, 0);
   const name = { ...NAME, transferId: 7 };
   const failures: unknown[] = [];
-  const receiver = pair.target.receivePages({ ...name, region: image.landing() }, (e) =>
+  const receiver = pair.target.receivePages({ ...name, region: image.writeRegion() }, (e) =>
     failures.push(e),
   );
   await image.close({ flushes: true });

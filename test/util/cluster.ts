@@ -1,6 +1,6 @@
 /** The one way for a test to start agents as processes and wait until they form a working cluster. */
 import assert from 'node:assert/strict';
-import type { AdminClient } from '../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrationPhase } from '../../src/api.ts';
 import {
   type DemoCluster,

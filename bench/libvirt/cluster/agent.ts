@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { parse, stringify } from 'yaml';
-import { AdminClient } from '../../../src/agent/admin/client.ts';
+import { AdminClient } from '../../../src/agent/admin-client.ts';
 import { DEFAULT_CONFIG_FILE } from '../../../src/agent/config-file.ts';
 import type { LabHost } from './host.ts';
 

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AdminClient } from '../../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { AgentStatus } from '../../../src/agent/admin/status-wire.ts';
 import { cleanedUp } from '../../../src/lab/interruption.ts';
 import { until } from '../../until.ts';

@@ -82,14 +82,14 @@ export class Inbound {
     if (taken === null) return stream.fail('ERR_DWCP_PROTOCOL', 'sequence or credit exceeded');
     if (taken === 'landed') this.#landed();
     else this.#state.counts.chunksDuplicate += 1;
-    if (receiver.refusals.unheard()) this.#tellRefusals();
+    if (receiver.refusals.hasUnconfirmed()) this.#tellRefusals();
     stream.sendAck(receiver.name, receiver.ack());
   }
 
   /** Repeats refusals until the sender confirms them, because a dying stream loses its frames. */
   #tellRefusals(): void {
     const [stream] = this.#state.streams;
-    const waiting = this.receivers.filter(({ refusals }) => refusals.unheard());
+    const waiting = this.receivers.filter(({ refusals }) => refusals.hasUnconfirmed());
     if (stream === undefined || waiting.length === 0) return;
     for (const { name, refusals } of waiting) {
       const untold = refusals.tell();
@@ -105,7 +105,7 @@ export class Inbound {
 
   onHeard(stream: Carrier, name: ChunkName, refusals: number): void {
     const receiver = this.receivers.find((each) => isSame(each.name, name));
-    if (receiver === undefined || receiver.refusals.heard(refusals)) return;
+    if (receiver === undefined || receiver.refusals.confirm(refusals)) return;
     stream.fail('ERR_DWCP_PROTOCOL', 'the peer confirmed page refusals that were never sent');
   }
 

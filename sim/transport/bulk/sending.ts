@@ -118,7 +118,7 @@ export abstract class Sending {
   /** False when the peer acknowledges a chunk that was never sent. */
   acked(ack: Ack): boolean {
     if (this.failed) return true;
-    const released = this.core.acked(ack.cumulative, ack.creditBytes, ack.landed);
+    const released = this.core.acked(ack.cumulative, ack.creditBytes, ack.written);
     if (released === null) return false;
     this.told(ack.refused);
     for (const seq of released) {

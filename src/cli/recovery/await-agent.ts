@@ -1,6 +1,6 @@
 /** Waits for an agent that restarts. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AdminClient } from '../../agent/admin/client.ts';
+import type { AdminClient } from '../../agent/admin-client.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 

@@ -1,5 +1,5 @@
 /** `dwcp host claim`: runs the commands of `protocols/recovery/claim-host.ts` against an agent. */
-import type { AdminClient } from '../../agent/admin/client.ts';
+import type { AdminClient } from '../../agent/admin-client.ts';
 import {
   type ClaimedVm,
   type ClaimHostStep,

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AdminClient } from '../../agent/admin/client.ts';
+import type { AdminClient } from '../../agent/admin-client.ts';
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';

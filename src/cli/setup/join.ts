@@ -1,7 +1,7 @@
 /** Sets up a further host from a join token. Each step is skipped if an earlier run did it. */
 import { existsSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AdminClient } from '../../agent/admin/client.ts';
+import type { AdminClient } from '../../agent/admin-client.ts';
 import type { GroupMember } from '../../api.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';

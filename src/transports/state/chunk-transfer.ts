@@ -81,7 +81,7 @@ export function landChunk(
   const landed = withFile(part, 'w+', async (file) => {
     await file.truncate(paddedBytes(chunk));
     const image = new DiskImage(paddedBytes(chunk), null, file.fd);
-    const region = image.landing();
+    const region = image.writeRegion();
     const carried = carriage.carry(region, () => {
       const receiver = link.receivePages({ transferId, epoch: EPOCH, region }, ({ error }) =>
         carriage.end(error),

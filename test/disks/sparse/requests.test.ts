@@ -98,7 +98,7 @@ test('closing an image fails if a zeroed block still holds its old data', async 
   context.after(() => pair.close());
   const image = new DiskImage(DISK_BYTES_MAX, null, socketPath, 'disk');
   const name = { transferId: 1, epoch: 1 };
-  const receiver = pair.target.receivePages({ ...name, region: image.landing() }, () => {});
+  const receiver = pair.target.receivePages({ ...name, region: image.writeRegion() }, () => {});
   const sender = pair.source.sendPages({ ...name, region: createSparseRegion(PAGES) }, () => {});
   const zeros = createPageSet(PAGES);
   zeros.add(2 ** 31);

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { AdminClient } from '../../../src/agent/admin/client.ts';
+import { AdminClient } from '../../../src/agent/admin-client.ts';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { saveNode } from '../../../src/identity/files.ts';
 import { freePorts } from '../../../src/lab/free-ports.ts';

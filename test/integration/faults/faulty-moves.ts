@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { AdminClient } from '../../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { DwcpError } from '../../../src/util/errors.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AdminClient } from '../../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import { processesWith } from '../../../src/hypervisors/vmm/find-process.ts';
 import { launchQemu, qmpArgument } from '../../../src/hypervisors/vmm/launch.ts';

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import type { AdminClient } from '../../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationProgress } from '../../../src/api.ts';
 import { allPids, commandLine } from '../../../src/hypervisors/vmm/find-process.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';

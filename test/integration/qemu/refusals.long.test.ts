@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
-import type { AdminClient } from '../../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
-import type { AdminClient } from '../../../src/agent/admin/client.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';

@@ -1,7 +1,7 @@
 /** `dwcp host drain`, `restore` and `prepare-shutdown`: taking a host out of service, and back. */
 
 import type { Command } from 'commander';
-import type { AdminClient } from '../../../agent/admin/client.ts';
+import type { AdminClient } from '../../../agent/admin-client.ts';
 import type { GroupMember } from '../../../api.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { addConnectionOptions, withAgent } from '../../agent-connection.ts';

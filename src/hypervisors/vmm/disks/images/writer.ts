@@ -35,7 +35,7 @@ export class ImageWriter implements DiskWriter {
   receive(lane: Lane, onFailure: (error: DwcpError) => void): void {
     const { link, transferId, epoch, digestKey } = lane;
     const { image } = this.#opened;
-    const transfer = { transferId, epoch, digestKey, region: image.landing() };
+    const transfer = { transferId, epoch, digestKey, region: image.writeRegion() };
     this.#lane = lane;
     this.#receiver = link.receivePages(transfer, ({ error }) => onFailure(error));
     this.#contents = image.contents(this.#secret);

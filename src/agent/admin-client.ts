@@ -16,9 +16,9 @@ import type {
   MigrationReceipt,
   MigrationStatus,
   MoveCheck,
-} from '../../api.ts';
-import type { NodeIdentity } from '../../identity/authority.ts';
-import type { DefinedDomain, DomainOptions } from '../../ports/domains.ts';
+} from '../api.ts';
+import type { NodeIdentity } from '../identity/authority.ts';
+import type { DefinedDomain, DomainOptions } from '../ports/domains.ts';
 import type {
   GroupMoves,
   HostVerdict,
@@ -26,30 +26,30 @@ import type {
   Plan,
   PlanGoal,
   VmRules,
-} from '../../ports/placement.ts';
-import type { FlagStatus, RolloutOrder } from '../../ports/rollout.ts';
-import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts';
-import type { HostPort } from '../../ports/transport.ts';
-import { PROGRESS_MS_MAX } from '../../ports/vmm/progress.ts';
-import type { DefinedVm, VmSpec } from '../../ports/vms.ts';
-import { formatAddress } from '../../util/input/address.ts';
-import type { ClusterVm } from '../inventory.ts';
-import { downloadBackup, uploadBackup } from './backup.ts';
-import { fromGrpcError } from './error.ts';
-import { membersFromWire } from './group-wire.ts';
-import { omitEmpty, type Sendable } from './messages.ts';
-import { adminMethods, type Request, type Response, type UnaryName } from './methods.ts';
+} from '../ports/placement.ts';
+import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
+import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
+import type { HostPort } from '../ports/transport.ts';
+import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
+import type { DefinedVm, VmSpec } from '../ports/vms.ts';
+import { formatAddress } from '../util/input/address.ts';
+import type { ClusterVm } from './inventory.ts';
+import { downloadBackup, uploadBackup } from './admin/backup.ts';
+import { fromGrpcError } from './admin/error.ts';
+import { membersFromWire } from './admin/group-wire.ts';
+import { omitEmpty, type Sendable } from './admin/messages.ts';
+import { adminMethods, type Request, type Response, type UnaryName } from './admin/methods.ts';
 import {
   migrateRequestToWire,
   migrationFromWire,
   moveCheckFromWire,
   progressFromWire,
   receiptFromWire,
-} from './migration-wire.ts';
-import { forecastFromWire, movesFromWire, planFromWire, verdictFromWire } from './plan-wire.ts';
-import type { RecoveryAnswer, RecoveryOrder } from './recovery.ts';
-import { type AgentStatus, guestFromWire, statusFromWire } from './status-wire.ts';
-import { clientCredentials } from './tls.ts';
+} from './admin/migration-wire.ts';
+import { forecastFromWire, movesFromWire, planFromWire, verdictFromWire } from './admin/plan-wire.ts';
+import type { RecoveryAnswer, RecoveryOrder } from './admin/recovery.ts';
+import { type AgentStatus, guestFromWire, statusFromWire } from './admin/status-wire.ts';
+import { clientCredentials } from './admin/tls.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
 const PROBE_EVERY_MS = 10_000;
