@@ -33,7 +33,6 @@ import type { HostPort } from '../ports/transport.ts';
 import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { formatAddress } from '../util/input/address.ts';
-import type { ClusterVm } from './inventory.ts';
 import { downloadBackup, uploadBackup } from './admin/backup.ts';
 import { fromGrpcError } from './admin/error.ts';
 import { membersFromWire } from './admin/group-wire.ts';
@@ -46,10 +45,16 @@ import {
   progressFromWire,
   receiptFromWire,
 } from './admin/migration-wire.ts';
-import { forecastFromWire, movesFromWire, planFromWire, verdictFromWire } from './admin/plan-wire.ts';
+import {
+  forecastFromWire,
+  movesFromWire,
+  planFromWire,
+  verdictFromWire,
+} from './admin/plan-wire.ts';
 import type { RecoveryAnswer, RecoveryOrder } from './admin/recovery.ts';
 import { type AgentStatus, guestFromWire, statusFromWire } from './admin/status-wire.ts';
 import { clientCredentials } from './admin/tls.ts';
+import type { ClusterVm } from './inventory.ts';
 
 const ANSWER_WITHIN_MS = 30_000;
 const PROBE_EVERY_MS = 10_000;

@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 import { connect, type SecureVersion } from 'node:tls';
-import { AdminClient } from '../../src/agent/admin-client.ts';
 import { adminMethods, type UnaryName } from '../../src/agent/admin/methods.ts';
 import {
   type AdminService,
   type AdminServiceOptions,
   startAdminService,
 } from '../../src/agent/admin/service.ts';
+import { AdminClient } from '../../src/agent/admin-client.ts';
 import type { MigrateOptions, MigrationProgress } from '../../src/api.ts';
 import {
   type Authority,

@@ -4,8 +4,8 @@
  */
 import { mkdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { AgentStatus } from '../../../src/agent/admin/status-wire.ts';
+import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import { cleanedUp } from '../../../src/lab/interruption.ts';
 import { until } from '../../until.ts';
 import { type AgentConnection, configureAgent, connectAgent, type Settings } from './agent.ts';

@@ -118,7 +118,11 @@ export class PageSending extends Sending implements PageSender {
   }
 
   protected advanced(): void {
-    for (let landed = this.#batches.takeWrittenChunks(this.core.cumulative()); landed > 0; landed -= 1) {
+    for (
+      let landed = this.#batches.takeWrittenChunks(this.core.cumulative());
+      landed > 0;
+      landed -= 1
+    ) {
       this.#openBatches.shift();
       const stillQueued = new Set(this.#openBatches.flat());
       for (const observer of this.host.observers) observer.batchAcked(this.name, stillQueued);
