@@ -140,6 +140,24 @@ describe('escalation of convergence measures', () => {
     assert.equal(ladder.afterRound({ ...round, ...second }).action, 'stopAndCopy');
   });
 
+  it("replaces the link's rate from an empty first round with that of a later, small round", () => {
+    const ladder = new ConvergenceLadder({
+      maxDowntimeMs: 300,
+      maxDowntimeCeilingMs: 300,
+      throttlePercentMax: 0,
+    });
+    const round = {
+      elapsedUs: 5_000,
+      remainingBytes: 72_000,
+      dirtyBytesPerSec: 0,
+      maxBytesPerSec: 0,
+      stopped: false,
+    };
+    assert.equal(ladder.afterRound({ ...round, round: 1, sentBytes: 0 }).action, 'round');
+    const second = ladder.afterRound({ ...round, round: 2, sentBytes: 72_000 });
+    assert.equal(second.action, 'stopAndCopy');
+  });
+
   it('always terminates, and never pauses a VM for longer than the downtime limit', () => {
     fc.assert(
       fc.property(traces, (trace) => {

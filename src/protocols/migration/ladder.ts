@@ -132,8 +132,6 @@ export class ConvergenceLadder {
 
   /** Judges a round of a held migration, for which no measure is taken. */
   predict(measured: LadderRound): ConvergenceDecision {
-    // After an agent restart, a quiet VM may never send a round that is large enough to measure.
-    if (measured.sentBytes > (this.#rate?.sentBytes ?? 0)) this.#rate = null;
     const round = { ...measured, ...this.#rateBy(measured) };
     this.#noteEmpty(measured);
     return this.#decide(round, this.#trend.add(round.remainingBytes));
@@ -151,10 +149,13 @@ export class ConvergenceLadder {
 
   /**
    * The bytes and time from which the link's rate is computed. A round that sent very little
-   * measures only latency, so the last larger round is used instead.
+   * measures only latency, so the last large round is used instead. After a broken link or an agent
+   * restart, a quiet VM may never send a large one: then the largest so far is used.
    */
   #rateBy({ sentBytes, elapsedUs }: WireRate): WireRate {
-    if (this.#rate === null || sentBytes >= TELLING_BYTES) this.#rate = { sentBytes, elapsedUs };
+    if (this.#rate === null || sentBytes >= Math.min(TELLING_BYTES, this.#rate.sentBytes)) {
+      this.#rate = { sentBytes, elapsedUs };
+    }
     return this.#rate;
   }
 
